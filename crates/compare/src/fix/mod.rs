@@ -16,6 +16,7 @@ mod trial;
 
 use anyhow::Context as _;
 use outside::OutsideDeployments;
+use redis_conformance_base::redact::Redactor;
 use redis_conformance_manifest::{
     LoadOptions,
     inventory::{DeploymentCandidate, DiscoveredDeployment, Inventory},
@@ -99,6 +100,7 @@ pub async fn run(
         copies_folder,
         current_folder: current_folder.clone(),
         load_options: load_options.clone(),
+        redactor: Redactor::default(),
     };
     let targets = deployments
         .iter()

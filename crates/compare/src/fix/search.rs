@@ -53,6 +53,7 @@ pub(super) struct FixSearch<'a> {
     pub(super) path_arguments: Vec<String>,
     /// The arguments of `verify` that test the system's guarantees, if a system was named.
     pub(super) system_arguments: Option<Vec<String>>,
+    pub(super) redactor: Redactor,
 }
 
 /// A deployment to fix, with its results.
@@ -85,7 +86,6 @@ struct SearchProgress {
     dropped: Vec<NotFixed>,
     /// `None` unless a system was named.
     guarantees: Option<GuaranteeEndings>,
-    redactor: Redactor,
 }
 
 /// The exit code and reason of the run of a system's guarantees, before and after the fixes.
@@ -180,7 +180,7 @@ impl FixSearch<'_> {
             return Err(error);
         }
 
-        let SearchProgress { tree, targets, fixes, dropped, guarantees, redactor, .. } = progress;
+        let SearchProgress { tree, targets, fixes, dropped, guarantees, .. } = progress;
         let unfixed: Vec<Reported> =
             targets.iter().flat_map(|target| target.latest.failures(target.required())).collect();
         let dropped = dropped_changes_to_report(dropped, &unfixed);
@@ -201,7 +201,7 @@ impl FixSearch<'_> {
         }
 
         let results = [(before.verdict, before.ending), (after.verdict, after.ending)];
-        let diff = original.diff(&tree, &self.current_folder, &redactor);
+        let diff = original.diff(&tree, &self.current_folder, &self.redactor);
         let report = FixReport {
             fixes,
             remaining_findings: unfixed,
@@ -210,7 +210,7 @@ impl FixSearch<'_> {
             results,
             written: Vec::new(),
         };
-        Ok((tree, report.redacted(&redactor)))
+        Ok((tree, report.redacted(&self.redactor)))
     }
 
     async fn search(
@@ -351,8 +351,7 @@ impl FixSearch<'_> {
             if !state.is_thorough
                 && let Some(reason) = checkpoint.why_not_improved(index, progress, &state.required)
             {
-                let line = format!("trying each change with all events, because {reason}");
-                self.show(&progress.redactor.message(&line));
+                self.show(&format!("trying each change with all events, because {reason}"));
                 checkpoint.restore(progress, &mut state);
                 state.is_thorough = true;
             }
@@ -375,8 +374,8 @@ impl FixSearch<'_> {
         };
         // The redactor learns the secrets to hide in the report, and the names to leave readable.
         let root = BaseFolder::at(&copy);
-        manifests.register_secrets_under(&progress.redactor, &root);
-        releases.register_secrets(&progress.redactor);
+        manifests.register_secrets_under(&self.redactor, &root);
+        releases.register_secrets(&self.redactor);
 
         let edits =
             rules::repair(&manifests, &releases, &failure.finding, &root).await.unwrap_or_default();
@@ -393,9 +392,8 @@ impl FixSearch<'_> {
         let ProvenChange { trials, migration, preparations } = match tested {
             Ok(proven) => proven,
             Err(reason) => {
-                let line = format!("the change for {id} is dropped: {reason}");
-                self.show(&progress.redactor.message(&line));
-                let diff = progress.tree.diff(&edited, &self.current_folder, &progress.redactor);
+                self.show(&format!("the change for {id} is dropped: {reason}"));
+                let diff = progress.tree.diff(&edited, &self.current_folder, &self.redactor);
                 progress.dropped.push(NotFixed { id, subject, reason, diff });
                 return Ok(false);
             }
@@ -475,7 +473,7 @@ impl FixSearch<'_> {
     ) -> Result<Result<(), String>, CommandError> {
         let target = &progress.targets[index];
         let has_the_failure = index == change.owner_index;
-        let guarded = self.apply_guard(target, change, &progress.redactor).await;
+        let guarded = self.apply_guard(target, change).await;
         let GuardedChange { before, after, accepted } = match guarded {
             Ok(guarded) => guarded,
             Err(reason) => return Ok(Err(reason)),
@@ -536,7 +534,6 @@ impl FixSearch<'_> {
         &self,
         target: &FixTarget,
         change: &ChangeUnderTest<'_>,
-        redactor: &Redactor,
     ) -> Result<GuardedChange, String> {
         let old = target.load(&change.old_copy, &self.load_options).await;
         let new = target.load(&change.new_copy, &self.load_options).await;
@@ -546,8 +543,8 @@ impl FixSearch<'_> {
 
         let (before, releases) = old.map_err(|error| error.to_string())?;
         // A reason or a step may quote a deployment that has no finding of its own.
-        before.register_secrets_under(redactor, &BaseFolder::at(&change.old_copy));
-        releases.register_secrets(redactor);
+        before.register_secrets_under(&self.redactor, &BaseFolder::at(&change.old_copy));
+        releases.register_secrets(&self.redactor);
         let (after, _) = new.map_err(|error| error.to_string())?;
         let accepted = guard::judge(&before, &after, &change.failure.finding.subject)?;
         Ok(GuardedChange { before, after, accepted })
@@ -674,7 +671,7 @@ impl FixSearch<'_> {
     }
 
     fn show(&self, message: &str) {
-        (self.request.progress)(message);
+        (self.request.progress)(&self.redactor.message(message));
     }
 }
 
