@@ -76,6 +76,9 @@ pub struct EventObservation {
     /// The images that really ran. Any other image may have been replaced by a stand-in.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub pulled: BTreeSet<String>,
+    /// The images that are known to have been replaced by a stand-in.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub stand_ins: BTreeSet<String>,
     /// Whether the run formed the Redis Cluster itself, because nothing in the manifests does.
     pub formed_cluster: bool,
     /// The name and log of a Job or Compose service that should have formed the Redis Cluster.

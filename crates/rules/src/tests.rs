@@ -622,13 +622,24 @@ fn what_the_fault_does_not_explain_gets_a_finding(#[case] changes: Value, #[case
     assert_eq!(found.join(", "), expected);
 }
 
-#[test]
-fn a_crash_of_a_stand_in_is_not_blamed_on_the_manifests() {
+#[rstest]
+#[case::stand_in(&["redis"], "the stand-in for its image crashed", true)]
+#[case::existing_cluster(&[], "the server crashed", false)]
+fn only_a_crash_of_a_stand_in_is_a_hint(
+    #[case] stand_ins: &[&str],
+    #[case] words: &str,
+    #[case] is_hint: bool,
+) {
     let crashed = json!([{"container": "redis", "count": 1, "last_exit": ["Error", 139]}]);
-    let changes = json!({"/before/view/members/0/restarted": crashed, "/faults/0/pods": ["a"]});
+    let changes = json!({
+        "/before/view/members/0/restarted": crashed,
+        "/faults/0/pods": ["a"],
+        "/stand_ins": stand_ins,
+    });
     let found = findings(PASSWORD, &changes, &[]);
     assert_eq!(ids(&found), ["unplanned-restart"]);
-    assert!(found[0].text.contains("the stand-in for its image crashed"), "{found:?}");
+    assert!(found[0].text.contains(words), "{found:?}");
+    assert_eq!(found[0].is_hint, is_hint);
 }
 
 #[rstest]

@@ -3,7 +3,7 @@
 //! The rule explains a [`Sign`]: the restart.
 
 use crate::{
-    CauseRule, ImageStandIn, ManifestFacts,
+    CauseRule, ManifestFacts,
     explanation::Explanation,
     signs::{Sign, SignKind},
 };
@@ -48,7 +48,7 @@ fn explain_sign(facts: &ManifestFacts<'_>, sign: &Sign<'_>) -> Option<Explanatio
         // The image itself may not have the bug of its stand-in.
         let is_stand_in = sign.container_in_manifests(facts).is_some_and(|container| {
             let image = text(container.json, "/image");
-            ImageStandIn::for_observed_image(sign.observation, image).is_some()
+            sign.observation.stand_ins.contains(image)
         });
         let (reason, fix) = if is_stand_in {
             ("the stand-in for its image crashed (SIGSEGV)", "Test with the image itself.")

@@ -167,6 +167,7 @@ impl SurvivalRun {
                 workload: plan.redis.server.id.workload.to_string(),
                 of_compose,
                 pulled: plan.applied.pulled.clone(),
+                stand_ins: plan.applied.stand_ins.clone(),
                 operator: plan.operator_resource().map(|key| key.to_string()),
                 ..EventObservation::default()
             }),

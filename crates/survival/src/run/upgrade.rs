@@ -155,6 +155,7 @@ fn inherit_observation(
         services: new_observation.services,
         stuck_rollout: new_observation.stuck_rollout,
         pulled: new_observation.pulled,
+        stand_ins: new_observation.stand_ins,
         left_out,
         ..old_observation
     };
