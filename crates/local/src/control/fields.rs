@@ -58,7 +58,6 @@ const POD_FIELDS: &FieldTable = &[
     ("topologySpreadConstraints", Enforced),
     ("topologySpreadConstraints[].minDomains", MILDER_WITHOUT),
     ("topologySpreadConstraints[].nodeAffinityPolicy", MILDER_WITHOUT),
-    ("topologySpreadConstraints[].nodeTaintsPolicy", MILDER_WITHOUT),
     ("hostname", Enforced),
     ("subdomain", Enforced),
     ("hostnameOverride", Refused("the host name is that of the pod here")),

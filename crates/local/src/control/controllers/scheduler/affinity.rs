@@ -6,7 +6,7 @@
 
 use super::super::super::{
     json::{labels, list, number, text},
-    taint,
+    pods, taint,
 };
 use redis_conformance_manifest::selector;
 use serde_json::{Value, json};
@@ -164,15 +164,15 @@ fn spread_violation(
         );
     };
 
-    // A domain counts only if it has a node that would accept the pod.
     let mut pods_by_domain: BTreeMap<&str, i64> = cluster
         .nodes
         .iter()
-        .filter(|node| super::node_rejection(pod, node).is_none())
+        .filter(|node| counts_for_spread(pod, constraint, node))
         .filter_map(|node| Some((label(node, key)?, 0)))
         .collect();
     for other in cluster.pods.iter().filter(|other| cluster.selects(pod, constraint, other)) {
-        if let Some(other_domain) = cluster.domain_of(other, key)
+        if !pods::is_terminating(other)
+            && let Some(other_domain) = cluster.domain_of(other, key)
             && let Some(count) = pods_by_domain.get_mut(other_domain)
         {
             *count += 1;
@@ -189,6 +189,14 @@ fn spread_violation(
         return Some("node(s) didn't match pod topology spread constraints".into());
     }
     None
+}
+
+/// Whether the node's domain takes part in the skew. By default a cordoned or tainted node does,
+/// although it takes no pod. So an emptied node can keep pods off all the others.
+fn counts_for_spread(pod: &Value, constraint: &Value, node: &Value) -> bool {
+    let is_left_out_by_taint =
+        constraint["nodeTaintsPolicy"] == "Honor" && super::taint_rejection(pod, node).is_some();
+    super::selects_node(pod, node) && !is_left_out_by_taint
 }
 
 /// Scores a node by the pod's soft rules and the node's soft taints. A higher score is better.

@@ -187,6 +187,17 @@ fn with_assumed_node(context: &ControllerContext<'_>, pod: Arc<Value>) -> Arc<Va
 /// Returns the reason why the node itself rejects the pod: it is cordoned, has a taint that the
 /// pod does not tolerate, or is not selected by the pod. Returns `None` if it accepts the pod.
 pub(super) fn node_rejection(pod: &Value, node: &Value) -> Option<String> {
+    if let Some(reason) = taint_rejection(pod, node) {
+        return Some(reason);
+    }
+    if !selects_node(pod, node) {
+        return Some("node(s) didn't match Pod's node affinity/selector".into());
+    }
+    None
+}
+
+/// Returns the reason why a cordon or a taint keeps the pod off the node, if one does.
+fn taint_rejection(pod: &Value, node: &Value) -> Option<String> {
     let cordon = json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
     if node["spec"]["unschedulable"] == true && taint::find_toleration(pod, &cordon).is_none() {
         return Some("node(s) were unschedulable".into());
@@ -201,15 +212,16 @@ pub(super) fn node_rejection(pod: &Value, node: &Value) -> Option<String> {
             ));
         }
     }
+    None
+}
 
+/// Whether the node meets the pod's node selector and required node affinity.
+fn selects_node(pod: &Value, node: &Value) -> bool {
     let matches_selector = selector::holds(map(pod, "/spec/nodeSelector"), labels(node));
     let matches_affinity = pod
         .pointer("/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution")
         .is_none_or(|required| node_matches(required, node));
-    if !matches_selector || !matches_affinity {
-        return Some("node(s) didn't match Pod's node affinity/selector".into());
-    }
-    None
+    matches_selector && matches_affinity
 }
 
 #[cfg(test)]

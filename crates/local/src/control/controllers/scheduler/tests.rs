@@ -62,3 +62,27 @@ fn where_no_node_takes_it_each_reason_is_counted(#[case] pod: Value, #[case] wor
     reasons.retain(|reason| !message.contains(reason));
     assert!(reasons.is_empty(), "{message}");
 }
+
+#[rstest]
+#[case::by_default(None, false)]
+#[case::taints_ignored(Some("Ignore"), false)]
+#[case::taints_honored(Some("Honor"), true)]
+fn a_drained_node_counts_for_the_spread(#[case] policy: Option<&str>, #[case] fits: bool) {
+    let node = |name: &str, is_cordoned: bool| json!({ "metadata": { "name": name, "labels": { HOSTNAME: name } }, "spec": { "unschedulable": is_cordoned } });
+    let nodes = [node("drained", true), node("open", false)].map(Arc::new);
+
+    let pod_on = |name: &str| json!({ "metadata": { "namespace": "n", "labels": { "colour": "blue" } }, "spec": { "nodeName": name } });
+    let mut evicted = pod_on("drained");
+    evicted["metadata"]["deletionTimestamp"] = "2026-01-01T10:00:00Z".into();
+    let others = [evicted, pod_on("open")].map(Arc::new);
+
+    let mut constraint = term(HOSTNAME, "blue");
+    constraint["maxSkew"] = 1.into();
+    constraint["whenUnsatisfiable"] = "DoNotSchedule".into();
+    constraint["nodeTaintsPolicy"] = json!(policy);
+    let mut replacement = pod_on("");
+    replacement["spec"]["topologySpreadConstraints"] = json!([constraint]);
+
+    let cluster = affinity::SchedulerView { nodes: &nodes, pods: &others, namespaces: &[] };
+    assert_eq!(affinity::rejection_reason(&replacement, &nodes[1], &cluster).is_none(), fits);
+}
