@@ -40,9 +40,9 @@ impl Need {
     /// Returns the need of every guarantee of a Redis whose image cannot run: it has no stand-in,
     /// and may not be pulled.
     pub(super) fn of_redis_image(image: &str, config: &Config) -> Option<Self> {
-        let has_stand_in =
-            Programs::is_published(image) || Programs::is_configured(&config.images, image);
-        (is_without_registries() && !has_stand_in).then_some(Self::RedisImage)
+        let cannot_run = is_without_registries()
+            && Programs::new(config.built_ins, &config.images).image(image).is_err();
+        cannot_run.then_some(Self::RedisImage)
     }
 
     fn description(self) -> &'static str {

@@ -366,3 +366,12 @@ fn no_verdict_is_promised_for_an_image_that_cannot_run() {
         &["0 of 2 guarantees will get a verdict", "REDIS-1, REDIS-2: the image of your Redis"],
     );
 }
+
+#[test]
+fn no_verdict_is_promised_for_an_archive_in_place_of_a_program() {
+    let redis = REDIS.replace("redis:7-alpine", "goharbor/valkey-photon:v2.16.0");
+    let config = "images: {goharbor/valkey-photon: ./valkey.tar}\n";
+    let files =
+        [("redis.yaml", redis.as_str()), ("redis-conformance.yaml", config), ("valkey.tar", "")];
+    Repository::of(&files).run("init").is(0, &["0 of 2 guarantees will get a verdict"]);
+}
