@@ -17,7 +17,7 @@ use redis_conformance_traffic::{
     Ledger, Write,
     application::{Missing, ResponseStatus, numbered},
 };
-use std::{rc::Rc, time::Duration};
+use std::{ops::Range, rc::Rc, time::Duration};
 
 /// The most lines that a failure quotes from a log.
 const MAX_LOG_LINES: usize = 5;
@@ -179,8 +179,8 @@ pub(in crate::steps) fn describe_loss(run: &SurvivalRun) -> Option<String> {
     results.find(|result| !result.lost.is_empty()).map(|result| result.comparison.summary())
 }
 
-/// Adds a lost request to a failure about lost writes, if an application has lost any. If Redis did
-/// not lose them, the failure becomes one of the application.
+/// Adds a lost request to a failure about lost writes, if an application has lost any. If Redis
+/// certainly did not lose them, the failure becomes one of the application.
 pub(in crate::steps) fn with_lost_request(
     world: &World,
     run: &SurvivalRun,
@@ -188,16 +188,15 @@ pub(in crate::steps) fn with_lost_request(
 ) -> Failure {
     for client in run.clients.applications() {
         let Some(result) = client.last_read_back() else { continue };
-        let at_ms = |missing: &Missing| run.at_ms(missing.write.answered_unix_ns);
-        let lost_ms: Vec<u64> = result.lost.iter().map(at_ms).collect();
-        let (conduct, typical_ms) = match run.observation().conduct_of_redis(&lost_ms) {
-            Some((conduct, times)) => (Some(conduct), times),
-            None => (None, lost_ms),
+        let lost_ms: Vec<Range<u64>> =
+            result.lost.iter().map(|missing| period_ms(run, &missing.write)).collect();
+        let (conduct, typical) = match run.observation().conduct_of_redis(&lost_ms) {
+            Some((conduct, indexes)) => (Some(conduct), indexes),
+            None => (None, (0..lost_ms.len()).collect()),
         };
         // The request in the middle is the least likely to be a borderline case.
-        let middle_ms = typical_ms.get(typical_ms.len() / 2).copied();
-        let example = result.lost.iter().find(|missing| Some(at_ms(missing)) == middle_ms);
-        let Some(example) = example else { continue };
+        let Some(middle) = typical.get(typical.len() / 2) else { continue };
+        let example = &result.lost[*middle];
 
         let service = &client.plan.service;
         let (lost, acknowledged) = (result.comparison.lost, result.comparison.acknowledged);
@@ -210,7 +209,7 @@ pub(in crate::steps) fn with_lost_request(
             Some(RedisConduct::Away) => of_application(format!(
                 "{service} acknowledged writes while Redis was away, and they are lost"
             ))
-            .explained(&format!("{total}, {} of them from that time", typical_ms.len())),
+            .explained(&format!("{total}, at least {} from that time", typical.len())),
             Some(RedisConduct::Kept) => {
                 of_application(format!("{total}, but Redis kept its writes of that time"))
             }
@@ -218,15 +217,19 @@ pub(in crate::steps) fn with_lost_request(
                 let title = format!("{total}, as Redis lost its writes of that time");
                 failure.titled(&total).titled(&title).explained(&title)
             }
-            None if run.observation().has_redis_kept_its_writes() => {
-                of_application(format!("{total}, but Redis kept its own writes"))
-            }
-            None => failure.titled(&total).explained(&total),
+            None => failure.titled(&total).explained(&format!(
+                "{total}; the run does not show whether Redis or {service} lost them"
+            )),
         };
         let failure = failure.explained(&describe_request(&client, example));
         return with_log(world, &client, &example.write, failure);
     }
     failure
+}
+
+/// Returns the time from the sending of a request to its answer.
+fn period_ms(run: &SurvivalRun, write: &Write) -> Range<u64> {
+    run.at_ms(write.sent_unix_ns)..run.at_ms(write.answered_unix_ns)
 }
 
 /// Shows a write and its read, with their answers.
