@@ -27,6 +27,8 @@ const MAX_REQUEST_MS: u64 = 10_000;
 const MAX_WAITING_REQUESTS: u64 = 900;
 /// Fewer successes in a row do not show that an application works.
 const MIN_STEADY_REQUESTS: u64 = 10;
+/// About how often the progress is announced. Each time wakes the task that runs all steps.
+const UPDATES_PER_SECOND: u32 = 20;
 
 /// Returns the timeouts for requests at this rate.
 #[must_use]
@@ -101,6 +103,7 @@ impl Requesting {
             clock_zero: (Instant::now(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()),
             records: Arc::clone(&records),
             counts,
+            requests_per_update: per_second.div_ceil(UPDATES_PER_SECOND).max(1).into(),
         };
 
         let stop = CancellationToken::new();
@@ -109,7 +112,7 @@ impl Requesting {
         Self { per_second, records, progress, sender, stop: stop.drop_guard() }
     }
 
-    /// Returns a receiver that is updated after every request.
+    /// Returns a receiver with the latest counts. At a high rate, not every request wakes it.
     #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
@@ -170,6 +173,7 @@ struct Sender {
     clock_zero: (Instant, Duration),
     records: Arc<Mutex<SentRequests>>,
     counts: watch::Sender<Progress>,
+    requests_per_update: u64,
 }
 
 impl Sender {
@@ -236,7 +240,11 @@ impl Sender {
             run_id: None,
         };
         lock(&self.records).end(index, write);
-        self.counts.send_modify(|counts| counts.count(&counted));
+        self.counts.send_if_modified(|counts| {
+            counts.count(&counted);
+            let total = counts.acknowledged + counts.refused + counts.unknown;
+            total.is_multiple_of(self.requests_per_update)
+        });
         Ok(())
     }
 
@@ -302,6 +310,16 @@ mod tests {
         let status = move |number| if succeeds(number) { 200 } else { 500 };
         let requesting = start(answered_by(None, move |number| ready(http(status(number), ""))));
         assert_eq!(requesting.settled(2 * SECOND, 20 * SECOND).await, is_settled);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_high_rate_does_not_wake_the_steps_for_each_request() {
+        let request = answered_by(None, |_| ready(http(200, "")));
+        let requesting = Requesting::start("orders", request, 500, Arc::default());
+        let mut progress = requesting.progress();
+        progress.changed().await.expect("an update");
+        assert_eq!(progress.borrow().acknowledged, 25);
+        assert!(requesting.settled(SECOND, SECOND).await);
     }
 
     #[tokio::test(start_paused = true)]
