@@ -6,7 +6,7 @@
 use super::{NumberedRequest, Response, ResponseStatus};
 use crate::{Comparison, Ledger, TrafficError, Write};
 use futures::future::join_all;
-use redis_conformance_base::wait::{Poll, poll};
+use redis_conformance_base::wait::{Poll, poll, watched};
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::Instant;
 
@@ -158,9 +158,11 @@ impl<'a> Reader<'a> {
             left -= batch.len();
             let reads: Vec<_> =
                 batch.iter().map(|open| (self.read.send)(open.write.number)).collect();
+            // Otherwise the progress display would be told of each read.
+            let responses = watched(drop, join_all(reads)).await;
 
             let mut has_answered = false;
-            for (open, response) in batch.into_iter().zip(join_all(reads).await) {
+            for (open, response) in batch.into_iter().zip(responses) {
                 has_answered |= self.record(open, &response?);
             }
             if !has_answered {
@@ -245,6 +247,8 @@ mod tests {
         *,
     };
     use crate::{Fate, WriteKind};
+    use futures::FutureExt as _;
+    use redis_conformance_base::wait::pause;
     use rstest::rstest;
     use std::future::ready;
 
@@ -297,6 +301,16 @@ mod tests {
 
         let unread = result.unread.map_or(0, |(count, _)| count);
         assert_eq!((result.comparison.kept, result.comparison.lost, unread), kept_lost_unread);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_single_read_reaches_the_progress_display() {
+        let read = answered_by(None, |_| pause(Duration::from_millis(1)).map(|()| http(200, "")));
+        let ledger = Ledger { writes: (1..=20).map(write).collect(), workloads: Vec::new() };
+        let read_back = ReadBack { absent: http(404, "") };
+        let comparing = read_back.compare(&read, &ledger, TIMEOUT);
+        let result = watched(|waiting| assert_eq!(waiting, None), comparing).await.expect("reads");
+        assert_eq!(result.comparison.kept, 20);
     }
 
     #[tokio::test(start_paused = true)]
