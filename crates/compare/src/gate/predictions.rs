@@ -10,7 +10,6 @@ use super::{
     set::ComparedSet,
     side::ComparedSide,
     state::DeploymentState,
-    summary::redactor_for,
     uses::JudgedUses,
     version::Side,
 };
@@ -23,38 +22,19 @@ use redis_conformance_verdicts::{
     Outcome,
     change::Changes,
     finding::{Basis, Finding, Severity},
-    redaction::redact_texts,
     rule_ids::{OLD_DATA_NOT_PERSISTENT, RACES, REFERENCE_MISSING, VOLUME_REPLACED},
     survival::Survival,
 };
 use std::collections::BTreeSet;
 
 /// Gives each set of events that needs a run its new errors, and its new warnings about lost data.
-/// Redacts them, and the predicted losses of every set.
 pub(super) fn compare(sets: &mut [ComparedSet], sides: &[ComparedSide<'_>; 2]) {
     let configs = sides.each_ref().map(|side| side.config.clone());
     for set in sets.iter_mut().filter(|set| set.rules.is_none() && set.needs_run()) {
         let mut findings = new_findings(set, &configs);
         // The comparison of what both versions provide knows more about these.
         findings.retain(|new| set.losses.iter().all(|loss| loss.finding.id != new.id));
-
-        if let Some(state) = &set.states[Side::Change]
-            && !findings.is_empty()
-        {
-            let redactor = redactor_for(sides, &[set]);
-            state.applications.register_secrets(&redactor);
-            for finding in &mut findings {
-                redact_texts(&redactor, finding);
-            }
-        }
         set.predictions = findings;
-    }
-
-    for set in sets.iter_mut().filter(|set| !set.losses.is_empty()) {
-        let redactor = redactor_for(sides, &[set]);
-        for loss in &mut set.losses {
-            redact_texts(&redactor, &mut loss.finding);
-        }
     }
 }
 

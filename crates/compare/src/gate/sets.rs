@@ -28,7 +28,7 @@ use redis_conformance_manifest::{
     normalize_path,
 };
 use redis_conformance_scenario::{problem::CommandError, selection::ConfigNames};
-use redis_conformance_verdicts::{Exit, change::Changes};
+use redis_conformance_verdicts::{Exit, change::Changes, redaction::redact_texts};
 use std::{collections::BTreeSet, path::Path};
 
 /// Returns the sets with a Redis that the change may touch. Edits that no run can test are reported
@@ -86,7 +86,27 @@ pub(super) async fn build_sets(
     let mut sets = sharing::without_copies(sets, changes);
     predictions::compare(&mut sets, &sides);
     changes.manifest_differences.extend(summary::summarise(&sides, &sets));
+    for set in &mut sets {
+        redact_findings(set, &sides);
+    }
     Ok(sets)
+}
+
+/// Takes the secrets out of all findings that come from the files, before a progress line or a
+/// report quotes one. The runs redact their own.
+fn redact_findings(set: &mut ComparedSet, sides: &[ComparedSide<'_>; 2]) {
+    if set.predictions.is_empty() && set.losses.is_empty() {
+        return;
+    }
+
+    let redactor = summary::redactor_for(sides, &[&*set]);
+    if let Some(state) = &set.states[Side::Change] {
+        state.applications.register_secrets(&redactor);
+    }
+    let losses = set.losses.iter_mut().map(|loss| &mut loss.finding);
+    for finding in set.predictions.iter_mut().chain(losses) {
+        redact_texts(&redactor, finding);
+    }
 }
 
 /// Fails with the error of `verify` if a name on the command line is neither a path nor a system in
