@@ -131,7 +131,8 @@ fn fetch_evidence(
     selection_args: &SelectionArgs,
 ) -> anyhow::Result<()> {
     let evidence = &selection_args.evidence_root()?;
-    // If `evidence_root` has chosen another folder, the command in the container must use the same.
+    // If the folder belongs to another user, `evidence_root` has chosen another one. The command in
+    // the container must use the same.
     if *evidence != selection_args.evidence {
         let words = &mut container_command.arguments;
         let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());

@@ -3,10 +3,7 @@
 
 use super::{charts::ChartFlags, headings, output::print_error, target::TargetArgs};
 use clap::Args;
-use redis_conformance_base::{
-    root::{BaseFolder, OWN_FOLDER},
-    trust::Trust,
-};
+use redis_conformance_base::{root::BaseFolder, trust::Trust};
 use redis_conformance_evidence::{Clock, EvidenceContents, Store, replacement_for, reserve_run};
 use redis_conformance_images::cache;
 use redis_conformance_manifest::{STANDARD_INPUT, inventory::OnBuildError};
@@ -22,7 +19,6 @@ use redis_conformance_scenario::{
 use redis_conformance_systems::BUILT_INS;
 use std::{
     collections::BTreeMap,
-    env, fs,
     path::{Path, PathBuf},
     thread::available_parallelism,
 };
@@ -222,28 +218,16 @@ impl SelectionArgs {
         Self { names, ..self.clone() }
     }
 
-    /// Returns the folder of `--evidence`. Inside a chart, the default gives way to a folder in the
-    /// cache, because Helm would put the evidence into the chart's package and releases.
-    pub(super) fn evidence_folder(&self) -> PathBuf {
-        if self.evidence == Path::new(DEFAULT_EVIDENCE_FOLDER)
-            && env::current_dir().is_ok_and(|folder| folder.ancestors().any(would_pack_evidence))
-            && let Some(folder) = evidence_in_cache()
-        {
-            return folder;
-        }
-        self.evidence.clone()
-    }
-
-    /// Returns [`Self::evidence_folder`]. If that holds another user's evidence and cannot be
+    /// Returns the folder of `--evidence`. If that holds another user's evidence and cannot be
     /// written, it prints a warning and returns another folder.
     pub(super) fn evidence_root(&self) -> anyhow::Result<PathBuf> {
-        let folder = self.evidence_folder();
-        let Some(root) = replacement_for(&folder, evidence_in_cache())? else {
-            return Ok(folder);
+        let fallback = cache().ok().map(|images| images.with_file_name("evidence"));
+        let Some(root) = replacement_for(&self.evidence, fallback)? else {
+            return Ok(self.evidence.clone());
         };
         print_error(&format!(
             "warning: {} belongs to another user; evidence goes to {}",
-            folder.display(),
+            self.evidence.display(),
             root.display()
         ));
         Ok(root)
@@ -355,7 +339,7 @@ impl SelectionArgs {
             charts,
             place: target_args,
             jobs,
-            evidence: _,
+            evidence,
             old,
             on_build_error,
             repairs_start,
@@ -386,24 +370,11 @@ impl SelectionArgs {
             is_local: target_args.is_local(),
             reaches_network: target_args.reaches_network(),
             jobs,
-            evidence: self.evidence_folder(),
+            evidence,
             old_manifests: old,
             on_build_error,
             repairs_start,
             applications,
         }
     }
-}
-
-fn evidence_in_cache() -> Option<PathBuf> {
-    cache().ok().map(|images| images.with_file_name("evidence"))
-}
-
-/// Whether the folder is a chart whose `.helmignore` does not name the folder of the evidence.
-fn would_pack_evidence(folder: &Path) -> bool {
-    if !folder.join("Chart.yaml").is_file() {
-        return false;
-    }
-    let patterns = fs::read_to_string(folder.join(".helmignore")).unwrap_or_default();
-    !patterns.lines().any(|pattern| pattern.trim().trim_end_matches('/') == OWN_FOLDER)
 }

@@ -20,7 +20,7 @@ pub(super) fn save(report: &WholeReport, folder: &Path) {
 /// For `gate` and `fix`, which start any number of runs: their report gets a folder of its own.
 pub(super) fn save_in_new_folder(report: &WholeReport, selection_args: &SelectionArgs) {
     // A command that started nothing writes nothing into the repository.
-    if !selection_args.evidence_folder().exists() {
+    if !selection_args.evidence.exists() {
         return;
     }
 

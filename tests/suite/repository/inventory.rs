@@ -429,22 +429,3 @@ fn evidence_in_the_folder_of_a_chart_is_no_part_of_the_chart() {
     let output = repository.run("check .").output;
     assert!(output.contains("1 Redis"), "{output}");
 }
-
-#[rstest]
-#[case::not_ignored("", "$XDG_CACHE_HOME/redis-conformance", ".redis-conformance")]
-#[case::ignored(
-    ".redis-conformance/",
-    ".redis-conformance",
-    "$XDG_CACHE_HOME/redis-conformance/evidence"
-)]
-fn a_run_in_a_chart_leaves_no_evidence_for_helm_to_pack(
-    #[case] helmignore: &str,
-    #[case] used: &str,
-    #[case] absent: &str,
-) {
-    let repository = chart_at_the_root("enabled: true\n");
-    repository.write(&[(".helmignore", helmignore)]);
-    let output = repository.run("verify . --event container-killed").output;
-    let is_placed = format!(r#"test -d "{used}/evidence/latest" && test ! -e "{absent}""#);
-    assert_eq!(repository.shell(&is_placed).code, Some(0), "{output}");
-}
