@@ -65,6 +65,22 @@ fn a_comment_is_no_change_whatever_the_chart_generates(#[case] values: &str) {
 }
 
 #[test]
+fn a_comment_in_the_values_gives_no_new_certificate() {
+    let redis = super::CLAIM.replace("args:", "envFrom: [{secretRef: {name: tls}}], args:");
+    let secret = "apiVersion: v1\nkind: Secret\nmetadata: {name: tls}\ndata:
+  CA: {{ (genCA `ca` 1).Cert | b64enc }}
+  USERS: {{ htpasswd `ann` (randAlpha 12) | b64enc }}\n";
+    let before = [
+        ("c/Chart.yaml", "{apiVersion: v2, name: jobs, version: 1.0.0}\n"),
+        ("c/templates/r.yaml", &*redis),
+        ("c/templates/s.yaml", secret),
+        ("c/values.yaml", "team: shop\n"),
+    ];
+    super::between(&before, &[("c/values.yaml", "# The owner.\nteam: shop\n")], &[])
+        .is(0, &["nothing that Redis needs has changed"]);
+}
+
+#[test]
 fn without_its_lookup_a_chart_locks_its_client_out_at_the_next_restart() {
     upgrade("source=lookup", "source=random")
         .is(1, &["storefront is not restarted and keeps the old password"]);

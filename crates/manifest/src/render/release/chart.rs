@@ -10,7 +10,7 @@
 //! [`ReleaseRevision`] says whether the chart is rendered as an installation or as an upgrade, for
 //! which its templates may have to be rewritten.
 
-use super::{ChartSource, Remote, revision::ReleaseRevision, values};
+use super::{ChartSource, Remote, generated, revision::ReleaseRevision, values};
 use crate::{
     LoadOptions, Object, Place,
     object::{
@@ -491,6 +491,25 @@ impl Chart {
                 value_pointer.strip_prefix(prefix).and_then(|in_chart| values.at(in_chart));
             default.is_some_and(Value::is_boolean)
         })
+    }
+
+    /// Returns all parts of the chart that Helm's output depends on, unless a template reads files.
+    pub(super) fn helm_input(&self) -> Value {
+        let mut contents = Vec::new();
+        for (name, content) in &self.files {
+            let is_yaml = !name.starts_with("templates") && files::is_manifest_name(name);
+            let content = match str::from_utf8(content) {
+                Ok(text) if is_yaml => generated::without_comments(text),
+                _ => hex::encode(content).into(),
+            };
+            contents.push(json!([name.to_string_lossy(), content]));
+        }
+
+        let ignored = self.folder().and_then(|folder| fs::read(folder.join(".helmignore")).ok());
+        // `.helmignore` may name the folder of a subchart.
+        let folder_name = self.folder_name_in_copy(0);
+        let subcharts = Vec::from_iter(self.subcharts.iter().map(Self::helm_input));
+        json!([contents, ignored, folder_name.to_string_lossy(), subcharts])
     }
 
     /// Whether a file of the chart or of a subchart contains one of the words.

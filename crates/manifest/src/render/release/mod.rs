@@ -16,6 +16,7 @@ mod effective_values;
 mod fetch;
 mod flux;
 mod folder;
+mod generated;
 mod given_secrets;
 mod helmfile;
 mod install;

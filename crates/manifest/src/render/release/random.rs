@@ -36,7 +36,7 @@ struct RandomField {
 /// Replaces the texts of `objects` that differ in `second_rendering`, which is of the same chart.
 ///
 /// Each `generation` gets other replacements, so that an upgrade can have new passwords.
-/// Certificates and keys stay as they are.
+/// Certificates and keys stay as they are; see `generated`.
 pub(super) fn stabilise(objects: &mut [Object], second_rendering: &[Object], generation: u8) {
     let mut fields = Vec::new();
     for (index, (first, second)) in objects.iter().zip(second_rendering).enumerate() {

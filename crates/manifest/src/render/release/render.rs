@@ -9,6 +9,7 @@ use super::{
     Release,
     chart::Chart,
     fetch::helm,
+    generated::{self, GENERATOR_WORDS},
     post_render, random,
     revision::ReleaseRevision,
     stand_ins::{StandInSearch, ValueStandIns},
@@ -28,7 +29,7 @@ use redis_conformance_base::{
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
-    fs, io,
+    fs, io, mem,
     path::{Path, PathBuf},
 };
 
@@ -295,7 +296,8 @@ impl PreparedRelease {
         &self,
         live: &[&Object],
     ) -> Result<Option<ManifestSet>, String> {
-        if !self.templates_mention(&RANDOM_WORDS) && !self.templates_mention(&REVISION_WORDS) {
+        let words = [&RANDOM_WORDS[..], &GENERATOR_WORDS[..], &REVISION_WORDS[..]].concat();
+        if !self.templates_mention(&words) {
             return Ok(None);
         }
         if self.is_templated {
@@ -349,9 +351,11 @@ impl PreparedRelease {
         output: &str,
         revision: ReleaseRevision<'_>,
     ) -> Result<ManifestSet, String> {
-        let mut set = self.parse_and_locate(output, revision)?;
+        let output = self.with_earlier_credentials(output, revision, 1);
+        let mut set = self.parse_and_locate(&output, revision)?;
         if self.templates_mention(&RANDOM_WORDS) {
             let second_output = self.run_helm(revision, &[]).await?;
+            let second_output = self.with_earlier_credentials(&second_output, revision, 2);
             let second_rendering = self.parse(&second_output, revision)?;
             let gets_new_secrets =
                 !matches!(revision, ReleaseRevision::Install) && !self.keeps_secrets;
@@ -361,6 +365,37 @@ impl PreparedRelease {
             random::stabilise(&mut set.objects, &second_rendering.objects, generation);
         }
         self.post_process(set).await
+    }
+
+    /// If the chart generates credentials, returns the output that equal input has given before.
+    /// `rendering_number` keeps apart the two renderings that show what is random.
+    fn with_earlier_credentials(
+        &self,
+        output: &str,
+        revision: ReleaseRevision<'_>,
+        rendering_number: u8,
+    ) -> String {
+        // With `.Files`, a template can read files that were not loaded.
+        if !self.templates_mention(&GENERATOR_WORDS) || self.templates_mention(&["Files"]) {
+            return output.to_owned();
+        }
+
+        let texts = self.values_texts.iter().map(String::as_str).map(generated::without_comments);
+        let set_values = self.set_values.iter().map(|value| (&value.text, value.is_string));
+        let is_upgrade = matches!(revision, ReleaseRevision::Upgrade { is_upgrade: true, .. });
+        let input = json!({
+            "chart": self.chart.helm_input(),
+            "name": self.name,
+            "namespace": self.namespace,
+            "values": Vec::from_iter(texts),
+            "set": Vec::from_iter(set_values),
+            "stand-ins": self.stand_ins.changes(),
+            "revision": format!("{:?}", mem::discriminant(&revision)),
+            "is-upgrade": is_upgrade,
+            "cluster": revision.added_template().map(|(_, text)| text),
+            "rendering": rendering_number,
+        });
+        generated::first_output(&input, output)
     }
 
     /// Turns the stand-ins into placeholders, so that no rule takes them for real values. Then
