@@ -9,7 +9,7 @@ use super::{
 };
 use crate::program::QUICK_COMMAND_TIMEOUT;
 use anyhow::Context as _;
-use futures::future::{join_all, try_join_all};
+use futures::future::{join, join_all, try_join_all};
 use redis_conformance_base::{build::version, image::ImageRef};
 use redis_conformance_images::{
     Image, NODE_IMAGE, Programs, WITHOUT_REGISTRY_VARIABLE,
@@ -60,12 +60,14 @@ impl ManagedCluster {
             };
         }
 
-        let image_id = match self.pull_if_missing(image).await? {
+        let print_platform = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
+        let asking = self.docker.run(&print_platform, QUICK_COMMAND_TIMEOUT);
+        let (pulled, platform) = join(self.pull_if_missing(image), asking).await;
+        let image_id = match pulled? {
             Ok(id) => id,
             Err(reason) => return Ok(Err(reason)),
         };
-        let print_platform = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
-        let platform = self.docker.run(&print_platform, QUICK_COMMAND_TIMEOUT).await?;
+        let platform = platform?;
         let platform = platform.trim();
 
         // The nodes get the image for one platform, which has an ID of its own. On an older Docker

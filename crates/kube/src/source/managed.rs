@@ -15,6 +15,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
+use futures::{FutureExt as _, future::try_join};
 use redis_conformance_base::{
     host,
     host::{Host, HostCheck, ThisHost, docker::NODE_IMAGE_VARIABLE},
@@ -154,9 +155,11 @@ impl ManagedCluster {
     /// Returns whether the cluster exists. Fails if the host cannot run it, or if it does not exist
     /// and the host cannot create it.
     async fn check_host_and_cluster_exists(&self) -> anyhow::Result<bool> {
-        self.require(self.tool.needs).await?;
+        // If both fail, the check has the better message.
+        let listing = self.run_tool(self.tool.list, QUERY_TIMEOUT).map(Ok);
+        let ((), listed) = try_join(self.require(self.tool.needs), listing).await?;
 
-        let clusters = self.run_tool(self.tool.list, QUERY_TIMEOUT).await?;
+        let clusters = listed?;
         let exists =
             clusters.lines().any(|line| line.split_whitespace().next() == Some(&self.name));
         if !exists {
