@@ -1,4 +1,4 @@
-//! The headings that group options by task, in `--help` and in the manual.
+//! The headings that group options by task in `--help`.
 
 pub(super) const MANIFESTS: &str = "Manifests";
 pub(super) const SELECTION: &str = "What to test";

@@ -44,11 +44,11 @@ fn the_page_of_rules_is_current() {
                     `--require`: `outage-too-long`, `loss-too-large`, `limit-not-measured`, \
                     `required-event-failed` and `required-event-not-tried`.\n\n"
             .to_owned();
-    page.extend(
-        ids.into_iter()
-            .filter_map(CauseRule::with_id)
-            .map(|rule| format!("* `{}`: {}\n", rule.id, crate::title(rule.id).expect("a title"))),
-    );
+    for with_one_initial in ids.chunk_by(|one, other| one.chars().next() == other.chars().next()) {
+        page.push_str("* `");
+        page.push_str(&with_one_initial.join("`, `"));
+        page.push_str("`\n");
+    }
     redis_conformance_testing::same_as_file("docs/reference/rules.md", &page);
 }
 
