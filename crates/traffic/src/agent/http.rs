@@ -5,6 +5,7 @@
 
 use super::{
     confinement,
+    lookups::RecentLookups,
     wire::{Bytes, HttpCall, RecordBody},
 };
 use anyhow::{Context as _, anyhow, ensure};
@@ -13,6 +14,8 @@ use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header}
 use hyper_util::rt::TokioIo;
 use redis_conformance_base::wait::pause;
 use std::{
+    io,
+    net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -62,9 +65,16 @@ impl Connection {
     }
 }
 
+/// What the requests of a series share.
+#[derive(Clone, Default)]
+pub(super) struct SeriesState {
+    idle: IdleConnections,
+    lookups: RecentLookups,
+}
+
 /// The connections that wait for another request, each with its server's `host:port`.
 #[derive(Clone, Default)]
-pub(super) struct IdleConnections(Arc<Mutex<Vec<(String, Connection)>>>);
+struct IdleConnections(Arc<Mutex<Vec<(String, Connection)>>>);
 
 impl IdleConnections {
     fn take(&self, address: &str) -> Option<Connection> {
@@ -97,8 +107,8 @@ impl IdleConnections {
 }
 
 /// Sends the request. Returns an `http` record, or a `failed` record for an error.
-pub(super) async fn call(call: HttpCall, idle: &IdleConnections) -> RecordBody {
-    match connect_and_exchange(&call, idle).await {
+pub(super) async fn call(call: HttpCall, series: &SeriesState) -> RecordBody {
+    match connect_and_exchange(&call, series).await {
         Ok(record) => record,
         Err(error) => {
             RecordBody::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) }
@@ -106,18 +116,16 @@ pub(super) async fn call(call: HttpCall, idle: &IdleConnections) -> RecordBody {
     }
 }
 
-async fn connect_and_exchange(
-    call: &HttpCall,
-    idle: &IdleConnections,
-) -> anyhow::Result<RecordBody> {
+async fn connect_and_exchange(call: &HttpCall, series: &SeriesState) -> anyhow::Result<RecordBody> {
     let (address, request) = build_request(call)?;
 
-    let reused = if call.keep_alive { idle.take(&address) } else { None };
+    let reused = if call.keep_alive { series.idle.take(&address) } else { None };
     let mut connection = match reused {
         Some(connection) => connection,
         None => {
-            let connection = open(&address, call.limits.connect_timeout()).await?;
-            tokio::spawn(idle.clone().close_when_expired());
+            let lookups = call.keep_alive.then_some(&series.lookups);
+            let connection = open(&address, lookups, call.limits.connect_timeout()).await?;
+            tokio::spawn(series.idle.clone().close_when_expired());
             connection
         }
     };
@@ -125,21 +133,33 @@ async fn connect_and_exchange(
     let record =
         within(call.limits.reply_timeout(), "answered", connection.exchange(request)).await?;
     if call.keep_alive {
-        idle.keep(address, connection);
+        series.idle.keep(address, connection);
     }
     Ok(record)
 }
 
-async fn open(address: &str, limit: Duration) -> anyhow::Result<Connection> {
-    let stream = within(limit, CONNECTED, connect(address)).await?;
+async fn open(
+    address: &str,
+    lookups: Option<&RecentLookups>,
+    limit: Duration,
+) -> anyhow::Result<Connection> {
+    let stream = within(limit, CONNECTED, connect(address, lookups)).await?;
     confinement::require_own_address(stream.peer_addr()?).await.map_err(anyhow::Error::msg)?;
     Connection::over(stream).await
 }
 
-async fn connect(address: &str) -> anyhow::Result<TcpStream> {
+async fn connect(address: &str, lookups: Option<&RecentLookups>) -> anyhow::Result<TcpStream> {
+    let candidates = match lookups {
+        Some(lookups) => lookups.get_or(address, look_up(address)).await?,
+        None => look_up(address).await?,
+    };
+    Ok(TcpStream::connect(candidates.as_slice()).await?)
+}
+
+async fn look_up(address: &str) -> io::Result<Vec<SocketAddr>> {
     let candidates: Vec<_> = lookup_host(address).await?.collect();
     confinement::report_unknown(address, &candidates).await;
-    Ok(TcpStream::connect(candidates.as_slice()).await?)
+    Ok(candidates)
 }
 
 /// Returns the server's `host:port` and the request to send there.

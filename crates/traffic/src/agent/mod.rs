@@ -16,6 +16,7 @@ pub mod fill;
 mod hold;
 mod http;
 mod identity;
+mod lookups;
 mod observe;
 mod output;
 mod pipeline;
@@ -113,7 +114,7 @@ async fn serve(mut requests: mpsc::Receiver<Result<AgentRequest, String>>, outpu
         clock: AgentClock::start(),
         relays: Relays::default(),
         sessions: Sessions::default(),
-        http_connections: http::IdleConnections::default(),
+        http: http::SeriesState::default(),
     };
     let mut tasks = JoinSet::new();
     // The channel that stops each long-running request, by the id of that request.
@@ -176,7 +177,7 @@ struct AgentState {
     relays: Relays,
     /// The named connections that stay open from one command of a feature file to the next.
     sessions: Sessions,
-    http_connections: http::IdleConnections,
+    http: http::SeriesState,
 }
 
 /// Whether the operation may keep running until an `Op::Stop` ends it.
@@ -220,7 +221,7 @@ async fn run_request(
             observe::run(servers, every_ms, limits, sink, state.clock, stopped).await?;
         }
         Op::Confine(own) => confinement::confine(own, sink.for_notices()),
-        Op::Http(call) => sink.send(http::call(call, &state.http_connections).await).await?,
+        Op::Http(call) => sink.send(http::call(call, &state.http).await).await?,
         Op::Relay { address, limits } => {
             state.relays.run(request.id, address, limits, sink, stopped).await?;
         }
