@@ -27,6 +27,8 @@ const MAX_REQUEST_MS: u64 = 10_000;
 const MAX_WAITING_REQUESTS: u64 = 900;
 /// Fewer successes in a row do not show that an application works.
 const MIN_STEADY_REQUESTS: u64 = 10;
+/// At a higher rate several requests leave together, because waking up costs more than sending.
+const MAX_TICKS_PER_SECOND: u32 = 100;
 /// About how often the progress is announced. Each time wakes the task that runs all steps.
 const UPDATES_PER_SECOND: u32 = 20;
 
@@ -107,8 +109,7 @@ impl Requesting {
         };
 
         let stop = CancellationToken::new();
-        let period = Duration::from_secs(1) / per_second.max(1);
-        let sender = tokio::spawn(Arc::new(sender).send_until(stop.clone(), period));
+        let sender = tokio::spawn(Arc::new(sender).send_until(stop.clone(), per_second.max(1)));
         Self { per_second, records, progress, sender, stop: stop.drop_guard() }
     }
 
@@ -180,18 +181,21 @@ impl Sender {
     async fn send_until(
         self: Arc<Self>,
         stop: CancellationToken,
-        period: Duration,
+        per_second: u32,
     ) -> Result<(), TrafficError> {
-        let mut ticks = interval(period);
+        let per_tick = per_second.div_ceil(MAX_TICKS_PER_SECOND);
+        let mut ticks = interval(Duration::from_secs(per_tick.into()) / per_second);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let mut requests = JoinSet::new();
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             while let Some(result) = requests.try_join_next() {
                 flatten(result)?;
             }
-            let index = lock(&self.records).begin();
-            let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
-            requests.spawn(Arc::clone(&self).send(index, number));
+            for _ in 0..per_tick {
+                let index = lock(&self.records).begin();
+                let number = self.last_number.fetch_add(1, Ordering::Relaxed) + 1;
+                requests.spawn(Arc::clone(&self).send(index, number));
+            }
         }
 
         while let Some(result) = requests.join_next().await {
@@ -310,6 +314,16 @@ mod tests {
         let status = move |number| if succeeds(number) { 200 } else { 500 };
         let requesting = start(answered_by(None, move |number| ready(http(status(number), ""))));
         assert_eq!(requesting.settled(2 * SECOND, 20 * SECOND).await, is_settled);
+    }
+
+    #[rstest::rstest]
+    #[tokio::test(start_paused = true)]
+    async fn a_high_rate_is_kept(#[values(150, 500, 2000)] per_second: u32) {
+        let request = answered_by(None, |_| ready(http(200, "")));
+        let requesting = Requesting::start("orders", request, per_second, Arc::default());
+        pause(2 * SECOND - Duration::from_millis(5)).await;
+        let writes = requesting.stop().await.expect("a ledger").writes;
+        assert_eq!(u32::try_from(writes.len()), Ok(2 * per_second));
     }
 
     #[tokio::test(start_paused = true)]
