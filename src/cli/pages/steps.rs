@@ -9,9 +9,8 @@ use std::fmt::Write as _;
 const INTRO: &str = "# Steps
 
 These steps work on a single Redis, replicas, Sentinels, a Cluster and a Compose file, or say why \
-                     they cannot. The [recipes](../guarantees/recipes.md) show them in use. \
-                     `redis-conformance steps` explains each, and there are [more \
-                     steps](#more-steps).
+                     they cannot. The [recipes](../guarantees/recipes.md) show them in use. The \
+                     program lists [more steps](#more-steps).
 
 A word in braces is a [parameter](#parameters). `And` repeats the keyword before it. A text below \
                      a step stands between two lines with `\"\"\"`.
@@ -68,7 +67,13 @@ fn sections(steps: &[ListedStep]) -> String {
     for topic_steps in by_topic(steps) {
         let _ = write!(text, "\n## {}\n\n", topic_steps[0].topic);
         for step in topic_steps {
-            let _ = writeln!(text, "* `{} {}`", step.keywords.join("/"), step.expression);
+            let _ = writeln!(
+                text,
+                "* `{} {}`<br>{}",
+                step.keywords.join("/"),
+                step.expression,
+                step.explanation
+            );
         }
     }
     text
