@@ -1,7 +1,13 @@
 //! Keeps the addresses of a server for a moment, for the connections of a series of requests.
 
-use std::{collections::HashMap, io, net::SocketAddr, sync::Arc, time::Duration};
-use tokio::{sync::Mutex, time::Instant};
+use std::{
+    collections::HashMap,
+    io,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use tokio::time::Instant;
 
 /// A pod of a headless Service may get a new address, and its outage seems longer by this time.
 const LIFETIME: Duration = Duration::from_millis(200);
@@ -22,26 +28,38 @@ impl RecentLookups {
         server: &str,
         look_up: impl Future<Output = io::Result<Vec<SocketAddr>>>,
     ) -> io::Result<Vec<SocketAddr>> {
-        // The lock stays held, so that requests that begin together share one lookup.
-        let mut lookups = self.0.lock().await;
-        if let Some(lookup) = lookups.get(server)
-            && Instant::now() < lookup.expires
-        {
-            return Ok(lookup.addresses.clone());
+        if let Some(addresses) = self.recent(server) {
+            return Ok(addresses);
         }
 
-        let addresses = look_up.await?;
+        let found = look_up.await;
+        let mut lookups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lookups.remove(server);
+        let addresses = found?;
         let lookup = Lookup { addresses: addresses.clone(), expires: Instant::now() + LIFETIME };
         lookups.insert(server.to_owned(), lookup);
         Ok(addresses)
+    }
+
+    /// Only the first caller learns that an answer has expired. The others use it until that caller
+    /// has a new one.
+    fn recent(&self, server: &str) -> Option<Vec<SocketAddr>> {
+        let mut lookups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lookup = lookups.get_mut(server)?;
+        if Instant::now() < lookup.expires {
+            return Some(lookup.addresses.clone());
+        }
+        lookup.expires = Instant::now() + LIFETIME;
+        None
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt as _;
     use redis_conformance_base::wait::pause;
-    use std::future::ready;
+    use std::future::{pending, ready};
 
     #[tokio::test(start_paused = true)]
     async fn an_answer_is_kept_for_its_own_server_until_it_expires() {
@@ -59,5 +77,10 @@ mod tests {
         );
         pause(LIFETIME).await;
         assert_eq!(port("shop", 4).await, 4);
+
+        pause(LIFETIME).await;
+        let mut hanging = Box::pin(lookups.get_or("shop", pending()));
+        assert!((&mut hanging).now_or_never().is_none());
+        assert_eq!(port("shop", 5).await, 4);
     }
 }
