@@ -315,6 +315,12 @@ impl<'n> ConditionRelaxer<'n> {
                 .or_default()
                 .push(object.place_of(&field_pointer));
             pointer::set(&mut object.json, &field_pointer, json!(HOSTNAME_LABEL));
+
+            // A real zone has other nodes, so a drained one must not count as an empty zone.
+            if field_pointer.contains("/topologySpreadConstraints/") {
+                let policy_pointer = field_pointer.replace("/topologyKey", "/nodeTaintsPolicy");
+                pointer::set(&mut object.json, &policy_pointer, json!("Honor"));
+            }
         }
     }
 }

@@ -329,6 +329,17 @@ fn a_required_affinity_chooses_some_node(#[case] given: &str, #[case] expected: 
 }
 
 #[test]
+fn a_drained_node_that_stands_in_for_a_zone_is_no_empty_zone() {
+    let spec = "topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone}]";
+    let completed = on(&redis(spec, "stdin: true"), true);
+    let pointer = "/spec/template/spec/topologySpreadConstraints/0";
+    let expected = json!({
+        "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "nodeTaintsPolicy": "Honor"
+    });
+    assert_eq!(at(&completed, "Deployment", "redis", pointer), Some(&expected));
+}
+
+#[test]
 fn fields_of_another_cluster_are_left_out_with_one_remark() {
     let service = "---\napiVersion: v1\nkind: Service\nmetadata: {name: a}\nspec: {clusterIP: \
                    10.0.0.7, clusterIPs: [10.0.0.7], ports: [{port: 1}]}\n---\napiVersion: \
