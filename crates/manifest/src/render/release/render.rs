@@ -376,7 +376,8 @@ impl PreparedRelease {
         rendering_number: u8,
     ) -> String {
         // With `.Files`, a template can read files that were not loaded.
-        if !self.templates_mention(&GENERATOR_WORDS) || self.templates_mention(&["Files"]) {
+        let reads_files = self.templates_mention(&[".Files", "\"Files\""]);
+        if reads_files || !self.templates_mention(&GENERATOR_WORDS) {
             return output.to_owned();
         }
 
