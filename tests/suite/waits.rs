@@ -295,6 +295,19 @@ fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(
     );
 }
 
+/// A line of progress comes every 15 s, so a wait for the whole first start would fill three.
+#[test]
+#[ignore = "slow: a start script sleeps"]
+fn a_slow_start_is_not_awaited_twice() {
+    let command = "command: [sh, -c, 'sleep 47; exec redis-server']";
+    let (child, _folder) = verify(0, command, "--event container-killed,pod-deleted --jobs 8");
+    let output = child.wait_with_output().expect("the program ends");
+    let progress = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{progress}");
+    let waits = progress.matches("the deployment of the first event").count();
+    assert!((1..=2).contains(&waits), "{progress}");
+}
+
 #[test]
 #[ignore = "slow: waits 15 s for a line of progress"]
 fn in_real_time_the_log_says_what_is_awaited_and_sigterm_gives_a_report() {

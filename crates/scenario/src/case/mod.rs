@@ -34,7 +34,7 @@ pub(crate) use sharing::order_for_cluster;
 pub use sharing::{DISRUPTIVE, Environments, SHARED, WAITS_TAG};
 pub(crate) use starts::{FailedStart, StartKey};
 use std::{path::Path, sync::Arc, time::Duration};
-pub(crate) use subject::{ExporterCrash, FirstStart, SubjectParts};
+pub(crate) use subject::{ExporterCrash, FailedFirstStart, FirstStart, SubjectParts};
 pub use subject::{OldManifests, Rendered, Subject, Variant};
 
 /// The tag of scenarios which guarantee that the manifests start. If a pod does not start, these

@@ -55,7 +55,7 @@ pub(crate) struct ExporterCrash {
 }
 
 /// How the first deployment of a Redis went. If it never accepts writes, the scenarios of the other
-/// events report that failure without deploying again. It is kept behind a lock, which the scenario
+/// events report that failure as their own. It is kept behind a lock, which the scenario
 /// that makes the deployment holds.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum FirstStart {
@@ -64,9 +64,17 @@ pub(crate) enum FirstStart {
     Pending,
     /// There is no failure to pass on to other scenarios, so each makes its own deployment.
     Done,
-    /// No master accepted writes. The fields are the row for the report's table of events, the
-    /// failure message, and its locations in the manifests. They apply to every event.
-    Failed(Box<Survival>, String, Vec<Place>),
+    /// No master accepted writes.
+    Failed(Box<FailedFirstStart>),
+}
+
+/// The failure of a first deployment. It applies to every event.
+#[derive(Clone, Debug)]
+pub(crate) struct FailedFirstStart {
+    /// The row for the report's table of events.
+    pub(crate) row: Survival,
+    pub(crate) message: String,
+    pub(crate) places: Vec<Place>,
 }
 
 /// The first deployments, keyed by the index of the Redis and the number of the repetition.

@@ -2,12 +2,12 @@
 //! writes data, injects faults and finds lost writes.
 //!
 //! Each event has its own scenario, which gets a new deployment of the same manifests. The first
-//! event of a Redis deploys alone, so that the others need not wait for a start that must fail.
+//! event of a Redis has a head start, so that the others need not wait for a start that must fail.
 //!
 //! The *peers* of a Redis are the Redis and Sentinels that may belong to it.
 
 use crate::{
-    case::{Case, FirstStart},
+    case::{Case, FailedFirstStart, FirstStart},
     steps::{
         Failure, StepResult, World,
         stage::{
@@ -33,8 +33,8 @@ use redis_conformance_observation::events::{Event, EventNeeds};
 use redis_conformance_survival::run::{SurvivalPlan, SurvivalRun, peers, why_event_cannot_happen};
 use redis_conformance_target::{Skip, Target, TargetError};
 use redis_conformance_verdicts::survival::Survival;
-use std::{pin::pin, sync::Arc, time::Duration};
-use tokio::sync::OwnedMutexGuard;
+use std::{future::pending, ops::ControlFlow, pin::pin, sync::Arc, time::Duration};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 /// The most replicas that a workload may have. Each event deploys the pods again, so a larger
 /// workload would fill the machine.
@@ -42,18 +42,21 @@ const MAX_PODS: u64 = 30;
 /// How long the first event deploys alone, even if its pods are ready sooner. A refused login shows
 /// within this time.
 const HEAD_START: Duration = Duration::from_secs(10);
+/// After this time the other events deploy beside the first, so that a slow start is not awaited
+/// twice. They end as soon as the first one fails.
+const MAX_HEAD_START: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// An event's turn to deploy. It says how the first event's deployment of the same Redis went, and
 /// whether this event is itself the first.
 struct DeploymentTurn {
     first_start: FirstStart,
-    /// `Some` if this event is the first. The other events wait until it is dropped.
+    /// `Some` if this event is the first. The other events learn the result when it is dropped.
     lock: Option<OwnedMutexGuard<FirstStart>>,
 }
 
-/// Deploys the objects that the scenario's Redis needs. Fails without deploying if the same
-/// manifests did not start for an earlier event.
+/// Deploys the objects that the scenario's Redis needs. Fails early if the same manifests did not
+/// start for the first event.
 pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
     let DeploymentTurn { first_start, mut lock } = await_turn(world).await;
     world.stage.load_needed_objects().await?;
@@ -64,68 +67,90 @@ pub(super) async fn deploy_needed(world: &mut World) -> StepResult {
         return world.deploy_old().await;
     }
 
-    // If the first event could not start Redis, fail in the same way. Its row in the report's table
-    // of events is reused, with the names of this event.
-    if let FirstStart::Failed(row, message, places) = first_start
-        && let Some(event) = world.stage.case.tagged_event()
-    {
-        world.stage.note(format!(
-            "it did not start for the event {}, whose folder has the evidence",
-            row.event
-        ));
-        let name_in_compose = world.empty_event_row(event, row.fate).compose;
-        world.engine.event_row = Some(Survival { event, compose: name_in_compose, ..*row });
-        return Err(Failure::violated(message).standing_at(places));
+    if let FirstStart::Failed(failed) = first_start {
+        return Err(adopt_failed_start(world, *failed));
     }
 
     let target = world.stage.target().await?;
     let redis = world.stage.redis()?;
+    let shared_first_start = shared_first_start(&world.stage.case);
+    let is_beside_first = lock.is_none() && matches!(first_start, FirstStart::Pending);
     let deploy_result = {
         let mut deployment = pin!(deploy(world, objects));
         let replicas = redis.role.server.replicas.unwrap_or(1);
         let pods_ready =
             await_head_start_and_ready_pods(target.as_ref(), &redis.workload, replicas);
         tokio::select! {
-            deploy_result = &mut deployment => deploy_result,
-            // Once the pods are ready, the other events may deploy. If the rest of the start is
-            // slow, they would otherwise wait for it twice: for this one, and for their own.
+            deploy_result = &mut deployment => ControlFlow::Continue(deploy_result),
+            failed = await_failure(&shared_first_start), if is_beside_first => {
+                ControlFlow::Break(failed)
+            }
+            // Once the pods are ready, the other events no longer depend on this one.
             Ok(()) = pods_ready, if lock.is_some() => {
                 if let Some(mut shared_first_start) = lock.take() {
                     *shared_first_start = FirstStart::Done;
                 }
-                deployment.await
+                ControlFlow::Continue(deployment.await)
             }
         }
     };
+    let deploy_result = match deploy_result {
+        ControlFlow::Continue(deploy_result) => deploy_result,
+        ControlFlow::Break(failed) => return Err(adopt_failed_start(world, failed)),
+    };
 
-    // If this first event still holds the lock, it tells the waiting events how the start went.
+    // If this first event still holds the lock, it tells the other events how the start went.
     if let Some(mut shared_first_start) = lock {
         *shared_first_start = first_start_outcome(world, &deploy_result).await;
     }
     deploy_result
 }
 
-/// Waits until the first event of this Redis has deployed, unless this event is the first.
+/// Waits until the first event of this Redis has deployed or has had [`MAX_HEAD_START`], unless
+/// this event is the first.
 async fn await_turn(world: &World) -> DeploymentTurn {
     let case = &world.stage.case;
     if !shares_first_start(case) {
         return DeploymentTurn { first_start: FirstStart::Done, lock: None };
     }
 
-    // The loop waits again after each timeout. It needs no limit, because the first event has a
-    // timeout of its own and then releases the lock.
-    let mut locking = pin!(case.subject.first_start(case.redis, case.repetition).lock_owned());
-    let state = loop {
-        let timeout = world.stage.default_timeout();
-        let state = wait::at_most(timeout, "the deployment of the first event", &mut locking).await;
-        if let Some(state) = state {
-            break state;
-        }
+    let locking = shared_first_start(case).lock_owned();
+    let state = wait::at_most(MAX_HEAD_START, "the deployment of the first event", locking).await;
+    let Some(state) = state else {
+        return DeploymentTurn { first_start: FirstStart::Pending, lock: None };
     };
 
     let first_start = state.clone();
     let is_first = matches!(first_start, FirstStart::Pending);
     DeploymentTurn { first_start, lock: is_first.then_some(state) }
+}
+
+fn shared_first_start(case: &Case) -> Arc<Mutex<FirstStart>> {
+    case.subject.first_start(case.redis, case.repetition)
+}
+
+/// Returns once the first event has failed to start Redis, which may be never.
+async fn await_failure(first_start: &Mutex<FirstStart>) -> FailedFirstStart {
+    let outcome = first_start.lock().await.clone();
+    match outcome {
+        FirstStart::Failed(failed) => *failed,
+        FirstStart::Pending | FirstStart::Done => pending().await,
+    }
+}
+
+/// Fails in the same way as the first event. Its row in the report's table of events is reused,
+/// with the names of this event.
+fn adopt_failed_start(world: &mut World, failed: FailedFirstStart) -> Failure {
+    let FailedFirstStart { row, message, places } = failed;
+    world.stage.note(format!(
+        "it did not start for the event {}, whose folder has the evidence",
+        row.event
+    ));
+
+    let event = world.stage.case.tagged_event().unwrap_or(row.event);
+    let name_in_compose = world.empty_event_row(event, row.fate).compose;
+    world.engine.event_row = Some(Survival { event, compose: name_in_compose, ..row });
+    Failure::violated(message).standing_at(places)
 }
 
 /// Whether the case deploys the same objects as the other events of its Redis. Some cases deploy
@@ -148,11 +173,13 @@ async fn first_start_outcome(world: &World, deploy_result: &StepResult) -> First
         && world.stage.limit_hit().await.is_none()
         && matches!(assumed::is_start_blocked(&world.stage).await, Ok(false));
     match (deploy_result, &world.engine.event_row) {
-        (Err(failure), Some(row)) if failure.is_violation() && is_final => FirstStart::Failed(
-            Box::new(row.clone()),
-            failure.to_string(),
-            failure.places().to_vec(),
-        ),
+        (Err(failure), Some(row)) if failure.is_violation() && is_final => {
+            FirstStart::Failed(Box::new(FailedFirstStart {
+                row: row.clone(),
+                message: failure.to_string(),
+                places: failure.places().to_vec(),
+            }))
+        }
         _ => FirstStart::Done,
     }
 }
