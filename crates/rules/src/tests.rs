@@ -84,9 +84,18 @@ fn diagnosis(fields: &str, changes: &Value, kinds: &[SymptomKind]) -> Observatio
     diagnosis_of(&MANIFESTS.replace("FIELDS", fields), changes, kinds)
 }
 
+fn diagnosis_of(manifests: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
+    diagnosis_for(&RedisUsage::default(), manifests, changes, kinds)
+}
+
 /// Diagnoses a rollout that replaces pod `a` by `b`. `changes` maps pointers into the observation
 /// to values. The last symptom is an error.
-fn diagnosis_of(manifests: &str, changes: &Value, kinds: &[SymptomKind]) -> ObservationDiagnosis {
+fn diagnosis_for(
+    usage: &RedisUsage,
+    manifests: &str,
+    changes: &Value,
+    kinds: &[SymptomKind],
+) -> ObservationDiagnosis {
     let set = ManifestSet::parse(manifests, "r.yaml").unwrap();
     let roles = Roles::of(&set);
     let key = &roles.redis[0].server.id.workload;
@@ -119,12 +128,7 @@ fn diagnosis_of(manifests: &str, changes: &Value, kinds: &[SymptomKind]) -> Obse
         .map(|kind| Symptom { kind: kind.clone(), severity: severity(kind), text: "seen".into() })
         .collect();
     diagnose(
-        &ManifestFacts::new(
-            &ObjectIndex::new(&set),
-            &roles,
-            &roles.redis[0],
-            &RedisUsage::default(),
-        ),
+        &ManifestFacts::new(&ObjectIndex::new(&set), &roles, &roles.redis[0], usage),
         &serde_json::from_value(observation).unwrap(),
         &symptoms,
     )
@@ -636,7 +640,9 @@ fn only_a_crash_of_a_stand_in_is_a_hint(
         "/faults/0/pods": ["a"],
         "/stand_ins": stand_ins,
     });
-    let found = findings(PASSWORD, &changes, &[]);
+    let usage = RedisUsage { hides_findings: true, ..RedisUsage::default() };
+    let manifests = MANIFESTS.replace("FIELDS", PASSWORD);
+    let found = diagnosis_for(&usage, &manifests, &changes, &[]).findings;
     assert_eq!(ids(&found), ["unplanned-restart"]);
     assert!(found[0].text.contains(words), "{found:?}");
     assert_eq!(found[0].is_hint, is_hint);
