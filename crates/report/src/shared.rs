@@ -21,7 +21,8 @@ pub(super) struct FindingGroup<'a> {
 }
 
 /// Groups the findings into faults, in the order of each fault's first finding. Findings are one
-/// fault if only their subjects, locations and assumptions differ.
+/// fault if only their subjects, locations and assumptions differ. Findings without a location must
+/// have the same subject.
 pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
     let mut groups: Vec<FindingGroup<'_>> = Vec::new();
     let mut positions = HashMap::new();
@@ -30,8 +31,8 @@ pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
         let fix = finding.fix.as_ref().map(|fix| {
             (without_subject(reported, &fix.text), fix.safe_for_existing_data, &fix.values)
         });
-        // A finding without a location is never grouped, so its key is made unique.
-        let unique_index = if finding.place.is_none() { Some(index) } else { None };
+        // Without a location, only the subject shows that two findings are about the same thing.
+        let unplaced_subject = finding.place.is_none().then(|| reported.subject());
         // The closing sentence "This assumes that ..." is ignored, because one variant may set a
         // value that can only be assumed for another.
         let assumes = finding.assumes.as_ref();
@@ -42,7 +43,7 @@ pub(super) fn group(findings: &[Reported]) -> Vec<FindingGroup<'_>> {
             without_subject(reported, description),
             fix,
             &finding.accepted,
-            unique_index,
+            unplaced_subject,
         );
 
         let position = *positions.entry(key).or_insert(groups.len());
@@ -131,5 +132,30 @@ impl FindingGroup<'_> {
             parts.push(format!("in {}", other.system));
         }
         parts.join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_verdicts::finding::Finding;
+
+    fn untested(subject: &str, system: &str) -> Reported {
+        let text = format!("{subject} was not tested: the images did not run");
+        Reported::new(Finding::not_tested(subject.into(), text, None), system, None)
+    }
+
+    #[test]
+    fn variants_share_a_finding_without_a_location() {
+        let findings = [
+            untested("Deployment shop/redis", "k8s/dev"),
+            untested("Deployment shop/cache", "k8s/dev"),
+            untested("Deployment shop/redis", "k8s/prod"),
+        ];
+
+        let groups = group(&findings);
+        assert_eq!(groups.len(), 2);
+        assert_eq!(groups[0].other_locations(), ["in k8s/prod"]);
+        assert_eq!(groups[1].indices, [1]);
     }
 }
