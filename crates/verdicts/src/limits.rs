@@ -10,6 +10,9 @@ use super::{
 use redis_conformance_plan::config_file::PathLimits;
 use std::{collections::BTreeMap, time::Duration};
 
+/// The id of the finding that a run does not show whether a requirement is met.
+pub(super) const LIMIT_NOT_MEASURED: &str = "limit-not-measured";
+
 /// The user's requirements for one Redis.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct SurvivalLimits {
@@ -104,7 +107,7 @@ fn unproven_finding(survival: &Survival) -> Option<Finding> {
         survival.event,
         doubt.remedy()
     );
-    Some(survival.finding("limit-not-measured", Severity::Untested, text))
+    Some(survival.finding(LIMIT_NOT_MEASURED, Severity::Untested, text))
 }
 
 impl Verdict {
@@ -320,7 +323,7 @@ impl ScenarioResult {
                 let text = format!(
                     "`{limit_name}` could not be checked: nothing was measured at {event}."
                 );
-                findings.push(survival.finding("limit-not-measured", Severity::Untested, text));
+                findings.push(survival.finding(LIMIT_NOT_MEASURED, Severity::Untested, text));
             }
             // The machine itself stalled, so the time says nothing about Redis.
             (LimitCheck::MeasuredTooLong(description), Some(stall)) => {

@@ -9,6 +9,7 @@ use crate::{
     Reported, Standing, Verdict,
     doubt::Doubt,
     finding::{Basis, Finding, Severity},
+    limits::LIMIT_NOT_MEASURED,
     rule_ids, survival,
 };
 use redis_conformance_manifest::{
@@ -421,7 +422,7 @@ fn summarize(
     let stall_evidence = if is_test_broken { result.details.stalled.as_deref() } else { None };
     let reason_from_run = result.worst.reason.as_deref().or(stall_evidence).map(str::to_owned);
     let reason = reason_from_run.or(doubt.map(|doubt| doubt.to_string()));
-    let causes = collect_causes(result, &findings);
+    let causes = collect_causes(result, &findings, doubt);
 
     let is_optional = event.spec().needs.requires_several_pods()
         || event.is_opt_in()
@@ -493,17 +494,23 @@ fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {
 }
 
 /// Returns the causes of a result. If it has none, its errors serve as causes. So do its findings
-/// about untested things, unless the result already says why the event was not tried.
-fn collect_causes(result: &survival::Outcome<'_>, findings: &[&Finding]) -> Vec<survival::Cause> {
+/// about untested things, unless the result already says why the event was not tried, or the
+/// finding only repeats the `doubt`.
+fn collect_causes(
+    result: &survival::Outcome<'_>,
+    findings: &[&Finding],
+    doubt: Option<Doubt>,
+) -> Vec<survival::Cause> {
     if !result.worst.causes.is_empty() {
         return result.worst.causes.clone();
     }
 
     let mut causes = Vec::new();
     for finding in findings {
+        let repeats_doubt = doubt.is_some() && finding.id == LIMIT_NOT_MEASURED;
         let is_cause = match finding.severity {
             Severity::Error => true,
-            Severity::Untested => result.worst.reason.is_none(),
+            Severity::Untested => result.worst.reason.is_none() && !repeats_doubt,
             Severity::Warning => false,
         };
         if is_cause {

@@ -217,6 +217,25 @@ fn a_lucky_run_passes_no_new_race(#[case] is_old: bool, #[case] exit: Exit) {
     assert_eq!(compared(&before, &after).exit(false).exit, exit);
 }
 
+/// Compares a clean rollout with one that has a new race and must keep its writes.
+fn compared_with_required_race(mut racing: Survival) -> Changes {
+    racing.details.doubt = Some(crate::doubt::Doubt::Race);
+    let mut after = Verdict::of_events([racing]);
+    after.enforce_limits(|_, _| crate::limits::SurvivalLimits {
+        require: vec![Event::Rollout],
+        max_outage: None,
+        max_loss: None,
+    });
+    compared(&Verdict::of_events([Survival::sample(Event::Rollout, Fate::Keeps, None)]), &after)
+}
+
+#[test]
+fn a_race_is_given_as_the_reason_once() {
+    let changes = compared_with_required_race(Survival::sample(Event::Rollout, Fate::Keeps, None));
+    assert_eq!(changes.changes[0].why, ["a race can lose writes in another run"]);
+    assert_eq!(changes.exit(false).exit, Exit::Undecided);
+}
+
 #[rstest]
 #[case::a_new_redis(None, Turn::Unknown)]
 #[case::after_another_fault(Some("data-on-no-volume"), Turn::Better)]
