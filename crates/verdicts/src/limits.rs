@@ -102,9 +102,10 @@ fn compare_loss(survival: &Survival, limit: Duration) -> LimitCheck {
 fn unproven_finding(survival: &Survival) -> Option<Finding> {
     let doubt = survival.doubt()?;
     let text = format!(
-        "Not proven that {} keeps its writes at {}: {doubt}. {}",
+        "Not proven that {} keeps its writes at {}: {}. {}",
         survival.redis_name(),
         survival.event,
+        survival.describe_doubt(doubt),
         doubt.remedy()
     );
     Some(survival.finding(LIMIT_NOT_MEASURED, Severity::Untested, text))

@@ -206,6 +206,16 @@ impl Survival {
         if kept_writes { self.details.doubt } else { None }
     }
 
+    /// Describes the doubt, after the loss that the run has seen, if any. It has no numbers, so
+    /// that the results of several runs can share one line.
+    pub(super) fn describe_doubt(&self, doubt: Doubt) -> String {
+        if self.lost_in_flight().is_some() {
+            format!("this run lost writes acknowledged during the event, and {doubt}")
+        } else {
+            doubt.to_string()
+        }
+    }
+
     /// Whether the config file states that the Redis is a queue or a store, which must keep its
     /// data. That does not apply to a Redis for development, or at an event that changes the
     /// manifests, such as an upgrade.

@@ -421,7 +421,7 @@ fn summarize(
     let is_test_broken = result.standing == Standing::Broken;
     let stall_evidence = if is_test_broken { result.details.stalled.as_deref() } else { None };
     let reason_from_run = result.worst.reason.as_deref().or(stall_evidence).map(str::to_owned);
-    let reason = reason_from_run.or(doubt.map(|doubt| doubt.to_string()));
+    let reason = reason_from_run.or_else(|| doubt.map(|doubt| result.worst.describe_doubt(doubt)));
     let causes = collect_causes(result, &findings, doubt);
 
     let is_optional = event.spec().needs.requires_several_pods()

@@ -236,6 +236,19 @@ fn a_race_is_given_as_the_reason_once() {
     assert_eq!(changes.exit(false).exit, Exit::Undecided);
 }
 
+#[test]
+fn a_race_does_not_hide_the_loss_that_the_run_saw() {
+    let racing = Survival::sample(Event::Rollout, Fate::Keeps, None);
+    let changes = compared_with_required_race(racing.losing_in_flight(Some("the overlap")));
+    let reason = "this run lost writes acknowledged during the event, and a race can lose writes \
+                  in another run";
+    assert_eq!(changes.changes[0].why, [reason]);
+
+    let ending = changes.exit(false);
+    assert_eq!(ending.exit, Exit::Undecided);
+    assert!(ending.reason.contains(reason), "{ending:?}");
+}
+
 #[rstest]
 #[case::a_new_redis(None, Turn::Unknown)]
 #[case::after_another_fault(Some("data-on-no-volume"), Turn::Better)]
