@@ -83,8 +83,8 @@ pub(super) struct ComparedEvent {
     /// Whether the event is optional and does not fit this Redis, as a failover does not fit a
     /// single pod. It could not be tried, although other events of this Redis were.
     pub(super) is_inapplicable: bool,
-    /// The subjects of its findings that rest on a guess.
-    guessed_subjects: Vec<String>,
+    /// Whether one of its findings rests on a guess.
+    has_guess: bool,
     /// The subjects of its errors.
     failing_subjects: Vec<String>,
     /// Becomes [`Change::question`]. The comparison with the base sets it.
@@ -232,19 +232,16 @@ impl ComparedEvent {
             turn = Turn::Worse;
         }
 
-        let mut cut_off_clients = Vec::new();
-        for (connection @ (client, _setting), works) in &self.connection_works {
-            if !works && old.connection_works.get(connection) == Some(&true) {
-                cut_off_clients.push(client);
-            }
-        }
-        if matches!(turn, Turn::Accepted | Turn::Worse) || cut_off_clients.is_empty() {
+        let has_lost_connection = self.connection_works.iter().any(|(connection, works)| {
+            !works && old.connection_works.get(connection) == Some(&true)
+        });
+        if matches!(turn, Turn::Accepted | Turn::Worse) || !has_lost_connection {
             return turn;
         }
         // A connection that its client certainly uses fails with an error.
-        let has_client_in =
-            |subjects: &[String]| cut_off_clients.iter().any(|client| subjects.contains(client));
-        if has_client_in(&self.guessed_subjects) && !has_client_in(&self.failing_subjects) {
+        let has_new_failure =
+            self.failing_subjects.iter().any(|subject| !old.failing_subjects.contains(subject));
+        if self.has_guess && !has_new_failure {
             self.question = Some(OpenQuestion::GuessedConnection);
             return Turn::Unknown;
         }
@@ -470,8 +467,8 @@ fn summarize(
         }),
         is_optional,
         is_inapplicable: is_optional && any_tried && cannot_run,
-        guessed_subjects: subjects_where(&findings, |finding| finding.assumes.is_some()),
-        failing_subjects: subjects_where(&findings, |finding| finding.severity == Severity::Error),
+        has_guess: findings.iter().any(|finding| finding.assumes.is_some()),
+        failing_subjects: subjects_of_errors(&findings),
         question: None,
     }
 }
@@ -480,9 +477,9 @@ fn is_race(finding: &Finding) -> bool {
     rule_ids::RACES.contains(&finding.id.as_str())
 }
 
-fn subjects_where(findings: &[&Finding], condition: fn(&Finding) -> bool) -> Vec<String> {
-    let matching = findings.iter().filter(|finding| condition(finding));
-    matching.map(|finding| finding.subject.clone()).collect()
+fn subjects_of_errors(findings: &[&Finding]) -> Vec<String> {
+    let errors = findings.iter().filter(|finding| finding.severity == Severity::Error);
+    errors.map(|finding| finding.subject.clone()).collect()
 }
 
 fn ids_with_severity(findings: &[&Finding], severity: Severity) -> Vec<String> {

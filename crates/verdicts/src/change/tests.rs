@@ -570,12 +570,13 @@ fn a_lost_connection_blocks_by_its_own_finding(
     #[case] assumes: Option<&str>,
     #[case] exit: Exit,
     #[values(Severity::Warning, Severity::Error)] of_old_finding: Severity,
+    #[values("Deployment shop/web", "service web")] client: &str,
 ) {
     let connecting = |result| {
         let mut survival = Survival::sample(Event::PodDeleted, Fate::Keeps, None);
         survival.details.connections.push(ConnectionAttempt {
             connection: 0,
-            clients: vec!["Deployment shop/web".into()],
+            clients: vec![client.into()],
             setting: "REDIS_URL".into(),
             address: "redis:6379".into(),
             is_of_setup: false,
