@@ -198,10 +198,10 @@ fn login_without_password(
 fn may_hold_password(setting: &ContainerSetting, password_words: &[&str], redis: &Redis) -> bool {
     let is_password = setting.has_word(password_words) || setting.name == "-a";
     let is_empty = matches!(setting.value.as_deref(), Some("" | "null"));
-    // A name of one word, such as `PASSWORD`, may be for any server, unless its value rules that out.
+    // A name of one word, such as `PASSWORD`, may be for any server.
     let may_be_for_redis = setting.has_product_name()
         || setting.has_word(&["rediscli", "cache", "queue", "broker"])
-        || (setting.words.len() == 1 && !has_other_value(setting, redis));
+        || (setting.words.len() == 1 && !is_other_secret(setting, redis));
     if is_password && !is_empty && may_be_for_redis {
         return true;
     }
@@ -221,13 +221,21 @@ fn has_same_value(setting: &ContainerSetting, redis: &Redis) -> bool {
     setting.value.is_some() && server_password(redis) == setting.value.as_deref()
 }
 
-/// Whether the files show both the value of a setting and Redis's password, and the two differ.
-fn has_other_value(setting: &ContainerSetting, redis: &Redis) -> bool {
-    let is_written = |value: &str| value != STAND_IN_PASSWORD && !is_placeholder(value);
+/// Whether a setting is a `SECRET`, which is usually a key for signing, and the files show that its
+/// value is not Redis's password.
+fn is_other_secret(setting: &ContainerSetting, redis: &Redis) -> bool {
+    if !setting.has_word(&["secret"]) {
+        return false;
+    }
+
+    // A path may lead to a file with the password.
+    let is_written = |value: &str| {
+        value != STAND_IN_PASSWORD && !is_placeholder(value) && !value.starts_with('/')
+    };
     let (Some(value), Some(password)) = (setting.value.as_deref(), server_password(redis)) else {
         return false;
     };
-    is_written(value) && is_written(password) && value != password
+    is_written(value) && is_written(password) && value.trim() != password.trim()
 }
 
 /// Returns the password of a Redis, or `None` if it has none or the manifests do not show it.
