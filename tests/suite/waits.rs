@@ -267,7 +267,7 @@ fn no_wait_is_skipped_while_a_script_goes_on_beside_redis() {
 #[case::it_crashes("args: [--apendonly, 'yes']", "--jobs 1", "misspelt-setting")]
 #[ignore = "slow: waits for the end of a start"]
 #[case::it_hangs("command: [sh, -c, 'sleep 3600; exec redis-server']", "--jobs 8", "cause-unknown")]
-fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(
+fn a_redis_that_does_not_start_is_awaited_for_one_event_and_fails_all(
     #[case] fault: &str,
     #[case] jobs: &str,
     #[case] finding: &str,
@@ -281,7 +281,7 @@ fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(
             .filter_map(|guarantee| guarantee["scenarios"].as_array())
             .flatten()
     };
-    let deployed = scenarios()
+    let awaited = scenarios()
         .filter(|scenario| {
             !scenario["notes"].to_string().contains("it did not start for the event")
         })
@@ -289,7 +289,7 @@ fn a_redis_that_does_not_start_is_deployed_for_one_event_and_fails_all(
     let failed =
         scenarios().filter(|scenario| scenario["survival"]["fate"] == "never-starts").count();
     assert_eq!(
-        json!([deployed, failed, report["findings"][0]["id"]]),
+        json!([awaited, failed, report["findings"][0]["id"]]),
         json!([1, 8, finding]),
         "{report:#}"
     );

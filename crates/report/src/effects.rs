@@ -273,6 +273,16 @@ mod tests {
     }
 
     #[test]
+    fn a_short_outage_without_an_end_does_not_hide_a_longer_one() {
+        let outages = [(3, true), (9, true), (2, false)].map(|(time, recovered)| Outage {
+            span: Span { from: Duration::ZERO, until: Duration::from_secs(time) },
+            recovered,
+        });
+        assert_eq!(longest_outage(outages[..2].iter()).as_deref(), Some("down 9.00 s"));
+        assert_eq!(longest_outage(outages.iter()).as_deref(), Some("down at least 9.00 s"));
+    }
+
+    #[test]
     fn items_are_counted_before_and_after() {
         let mut history = history(&[(2, EventKind::Fault, "the server is deleted")]);
         history.contents = vec![Contents {
