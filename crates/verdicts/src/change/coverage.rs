@@ -98,12 +98,13 @@ impl Changes {
         }
     }
 
-    /// Records that the deployment `follower` uses the results of `leader`.
+    /// Records that the deployment `follower` uses the results of `leader`. So do the deployments
+    /// that were to use those of `follower`.
     pub fn share_run(&mut self, leader: &str, follower: &str) {
-        self.deployments_sharing_results
-            .entry(leader.to_owned())
-            .or_default()
-            .push(follower.to_owned());
+        let indirect = self.deployments_sharing_results.remove(follower).unwrap_or_default();
+        let followers = self.deployments_sharing_results.entry(leader.to_owned()).or_default();
+        followers.push(follower.to_owned());
+        followers.extend(indirect);
     }
 
     /// Whether any result is worse than at the base.

@@ -618,3 +618,12 @@ fn a_pass_by_a_policy_of_the_run_is_nothing_to_lose(
     let after = on_variant(Outcome::Skipped { reason: "a pod gets in".into() }, is_added);
     assert_eq!(compared(&on_variant(Outcome::Passed, was_added), &after).exit(false).exit, exit);
 }
+
+#[test]
+fn shared_results_name_the_deployment_that_ran() {
+    let mut changes = Changes::default();
+    changes.share_run("staging", "preview");
+    changes.share_run("base", "staging");
+    assert_eq!(changes.deployments_sharing_results.len(), 1);
+    assert_eq!(changes.deployments_sharing_results["base"], ["staging", "preview"]);
+}
