@@ -8,7 +8,10 @@
 use super::events::Destroys;
 use crate::events::Event;
 use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
-use redis_conformance_manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
+use redis_conformance_manifest::{
+    Vocabulary,
+    compose::{CONTAINER_LAYER, MISPLACED_VOLUME},
+};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
@@ -107,7 +110,12 @@ impl PersistenceSetup {
 
     /// Returns why the data should survive the event; `None` if the manifests do not guarantee it.
     pub fn guarantee(&self, event: Event) -> Option<String> {
-        let storage_reason = self.storage_guarantee(event)?;
+        self.guarantee_in(event, Vocabulary::OF_KUBERNETES)
+    }
+
+    /// Like [`Self::guarantee`], for the users of a platform.
+    pub(crate) fn guarantee_in(&self, event: Event, words: &Vocabulary) -> Option<String> {
+        let storage_reason = words.fill(self.storage_guarantee(event)?);
         let file_reason = if self.append_only {
             "the append-only file is on"
         } else if self.snapshots && event.spec().graceful {
@@ -127,7 +135,7 @@ impl PersistenceSetup {
             return None;
         }
         if matches!(self.storage, StorageKind::Claim | StorageKind::BesideClaim) {
-            return Some("a claim is mounted");
+            return Some("a {claim} is mounted");
         }
         // The same holds for a Compose volume at the wrong path.
         if self.has_misplaced_volume && !event.changes_manifests() {
@@ -145,7 +153,7 @@ impl PersistenceSetup {
         }
         // Any other volume, such as an emptyDir, is relied on only while the pod stays.
         let keeps_pod_volumes = event.spec().destroys == Destroys::Container;
-        keeps_pod_volumes.then_some("a volume of the pod holds the data")
+        keeps_pod_volumes.then_some("a volume of the {pod} holds the data")
     }
 }
 
@@ -241,6 +249,19 @@ mod tests {
         let persistence =
             PersistenceSetup { storage, append_only, snapshots, ..PersistenceSetup::default() };
         assert_eq!(persistence.guarantee(event).is_some(), promised);
+    }
+
+    #[rstest::rstest]
+    #[case::kubernetes(false, "a claim is mounted and the append-only file is on")]
+    #[case::compose(true, "a volume is mounted and the append-only file is on")]
+    fn a_guarantee_has_the_words_of_its_platform(#[case] of_compose: bool, #[case] expected: &str) {
+        let persistence = PersistenceSetup {
+            storage: StorageKind::Claim,
+            append_only: true,
+            ..PersistenceSetup::default()
+        };
+        let reason = persistence.guarantee_in(Event::PodDeleted, Vocabulary::new(of_compose));
+        assert_eq!(reason.as_deref(), Some(expected));
     }
 
     #[rstest::rstest]

@@ -569,7 +569,7 @@ impl EventObservation {
         if self.setting_that_drops_data().is_some() {
             return None;
         }
-        if let Some(guarantee) = shard.persistence.guarantee(event) {
+        if let Some(guarantee) = shard.persistence.guarantee_in(event, self.words()) {
             return Some(guarantee);
         }
 
