@@ -152,3 +152,22 @@ fn the_heading_names_only_what_the_change_brings(#[case] more: &str, #[case] hea
     gate(shop.path(), &["--base", "main", "--event", "upgrade", "--format", "markdown"])
         .is(0, &[heading]);
 }
+
+#[test]
+fn a_setting_that_a_patch_drops_is_reported_at_the_patch() {
+    let patch = "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {name: jobs}\n\
+        spec: {template: {spec: {containers: [{name: redis, args: [--hz, '20']}]}}}\n";
+    let base = [
+        ("k/kustomization.yaml", "resources: [r.yaml]\n"),
+        ("k/r.yaml", CLAIM),
+        ("prod/kustomization.yaml", "resources: [../k]\n"),
+    ];
+    let change = [
+        ("prod/kustomization.yaml", "resources: [../k]\npatches: [{path: args.yaml}]\n"),
+        ("prod/args.yaml", patch),
+    ];
+    let report = between(&base, &change, &["--format", "json"]).json();
+    let first = &report["findings"][0];
+    assert_eq!(first["id"], "snapshot-only", "{report:#}");
+    assert_eq!(first["file"], "prod/args.yaml", "{report:#}");
+}

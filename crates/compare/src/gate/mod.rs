@@ -356,6 +356,9 @@ async fn test_versions(
         values::point_at_edits(set, versions, changed_files, changes);
     }
     predictions::mark_old_warnings(&judge, changes);
+    for set in &sets {
+        values::point_at_patches(set, changes);
+    }
     order::sort_findings(changes);
     changes.remarks.sort();
     changes.remarks.dedup();

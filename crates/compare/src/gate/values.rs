@@ -1,9 +1,11 @@
 //! Points a new finding of `gate` at the Helm value that the change edits, instead of at the
-//! unchanged template that uses the value.
+//! unchanged template that uses the value. Likewise, points it at the patch that changes the
+//! arguments of Redis, instead of at the unchanged container.
 //!
 //! A finding is new if the base does not have it.
 
 use super::{
+    judge::{RedisPair, is_of_set, redis_pairs},
     set::ComparedSet,
     version::{Side, VersionCheckout},
 };
@@ -11,7 +13,10 @@ use redis_conformance_base::text;
 use redis_conformance_manifest::{
     Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative,
 };
-use redis_conformance_verdicts::change::Changes;
+use redis_conformance_verdicts::{
+    change::{Changes, Turn},
+    finding::Severity,
+};
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
@@ -157,6 +162,78 @@ fn move_finding(changes: &mut Changes, index: usize, template: &Place, value: &E
         compared_test.place = Some(place.clone());
         for reason in &mut compared_test.why {
             *reason = reason.replace(&template.to_string(), &place.to_string());
+        }
+    }
+}
+
+/// Moves the new findings and the regressions that point at the container of a Redis to the patch
+/// that changes its arguments. A setting that a patch drops has no line of its own.
+pub(super) fn point_at_patches(set: &ComparedSet, changes: &mut Changes) {
+    for pair in redis_pairs(set) {
+        if let Some(patch) = patched_arguments(set, &pair) {
+            move_to_patch(set, &pair.after.server.id.place, &patch, changes);
+        }
+    }
+}
+
+/// Returns where another file than that of the container writes the arguments of Redis. `None`
+/// unless they are all that the change edits in the workload.
+fn patched_arguments(set: &ComparedSet, pair: &RedisPair) -> Option<Place> {
+    let [Some(base), Some(change)] = &set.states else { return None };
+    let container = &pair.after.server.id;
+    let old = base.needed_objects.get(&pair.before.server.id.workload)?;
+    let new = change.needed_objects.get(&container.workload)?;
+    if new.is_of_chart() {
+        return None;
+    }
+
+    let fields = ["command", "args"].map(|field| format!("{}/{field}", container.pointer));
+    let mut old_rest = old.json.clone();
+    let mut new_rest = new.json.clone();
+    for field in &fields {
+        pointer::remove(&mut old_rest, field);
+        pointer::remove(&mut new_rest, field);
+    }
+    if old_rest != new_rest {
+        return None;
+    }
+
+    // A list that a patch replaces keeps the location of the original. Its items do not.
+    let edited_fields = fields.iter().filter(|field| old.at(field) != new.at(field));
+    let words = edited_fields.flat_map(|field| new.items_at(field));
+    words.map(|(at, _)| new.place_of(&at)).find(|place| place.file != container.place.file)
+}
+
+fn move_to_patch(set: &ComparedSet, container: &Place, patch: &Place, changes: &mut Changes) {
+    let old_text = container.to_string();
+    let new_text = patch.to_string();
+
+    for index in 0..changes.findings.len() {
+        let is_new = !changes.has_old_cause(index);
+        let reported = &mut changes.findings[index];
+        let is_at_container =
+            is_of_set(reported, set) && reported.finding.place.as_ref() == Some(container);
+        if !is_new || !is_at_container || reported.finding.severity == Severity::Untested {
+            continue;
+        }
+
+        // The excerpts quote the container. The line of the patch may hold a secret.
+        reported.excerpt = None;
+        let finding = &mut reported.finding;
+        finding.excerpt = None;
+        finding.place = Some(patch.clone());
+        finding.text = finding.text.replace(&old_text, &new_text);
+        let evidence = format!("the change edits the arguments of the container at {container}");
+        finding.evidence.insert(0, evidence);
+    }
+
+    for result in &mut changes.changes {
+        let is_regression = result.system == set.name && result.turn == Turn::Worse;
+        if is_regression && result.place.as_ref() == Some(container) {
+            result.place = Some(patch.clone());
+            for reason in &mut result.why {
+                *reason = reason.replace(&old_text, &new_text);
+            }
         }
     }
 }
