@@ -21,6 +21,7 @@ use redis_conformance_verdicts::{
     Outcome, ScenarioResult, Standing,
     change::{Change, Changes, Turn},
     finding::{Basis, Finding, Severity},
+    rule_ids::COMPOSE_NO_RESTART_POLICY,
     survival::Survival,
 };
 use std::{
@@ -135,7 +136,9 @@ fn find_suspects<'s>(
     for (set, set_results) in results {
         for index in possible_races(set, set_results, report) {
             let regression = &report.changes[index];
-            if is_predicted(judge, regression, set_results, report) {
+            if is_predicted(judge, regression, set_results, report)
+                || judge.sets.iter().any(|other| lacks_restart_policy(other, regression))
+            {
                 continue;
             }
 
@@ -217,6 +220,14 @@ fn is_predicted(
 
     let mut predictions = judge.sets.iter().flat_map(|set| &set.predictions);
     predictions.any(|predicted| causes.iter().any(|cause| cause.has_cause_of(predicted)))
+}
+
+/// Whether a guarantee fails where the change takes a restart policy from this set. A step reports
+/// that under the id of its guarantee, so only the location shows the cause.
+fn lacks_restart_policy(set: &ComparedSet, regression: &Change) -> bool {
+    let mut losses = set.losses.iter().map(|loss| &loss.finding);
+    regression.is_of_guarantee()
+        && losses.any(|loss| loss.id == COMPOSE_NO_RESTART_POLICY && loss.place == regression.place)
 }
 
 /// Whether the guarantee only reads files, or the change violates a scenario of it that does and
@@ -327,7 +338,8 @@ fn scenarios_where(
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::loss::PredictedLoss, *};
+    use redis_conformance_manifest::Place;
     use redis_conformance_verdicts::{Verdict, survival::Fate};
 
     #[rstest::rstest]
@@ -347,5 +359,31 @@ mod tests {
         let mut results = SetResults::default();
         results.change.scenarios = after.scenarios;
         assert_eq!(possible_races(&ComparedSet::default(), &results, &report).len(), races);
+    }
+
+    #[rstest::rstest]
+    #[case::at_its_line(COMPOSE_NO_RESTART_POLICY, 7, true)]
+    #[case::at_another_line(COMPOSE_NO_RESTART_POLICY, 8, false)]
+    #[case::another_warning("workload-not-restarted", 7, false)]
+    fn a_lost_restart_policy_explains_a_violation(
+        #[case] id: &str,
+        #[case] line: u64,
+        #[case] expected: bool,
+    ) {
+        let at = |line| Place { line, ..Place::of_file("compose.yaml") };
+        let finding = Finding::warning(id, String::new(), String::new(), Some(at(7)));
+        let losses = vec![PredictedLoss { finding, stops_redis: false }];
+        let set = ComparedSet { losses, ..ComparedSet::default() };
+
+        let verdict = |outcome| Verdict {
+            scenarios: vec![ScenarioResult::sample("A-1", outcome)],
+            ..Verdict::default()
+        };
+        let failed =
+            Outcome::Failed { step: "Then it is ready".into(), message: "it is not".into() };
+        let mut report = Changes::default();
+        report.add("shop", &verdict(Outcome::Passed), &verdict(failed));
+        report.changes[0].place = Some(at(line));
+        assert_eq!(lacks_restart_policy(&set, &report.changes[0]), expected);
     }
 }
