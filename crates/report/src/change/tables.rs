@@ -12,6 +12,7 @@ use crate::{
 use redis_conformance_verdicts::{
     Standing,
     change::{Change, Changes, Found, Turn},
+    finding::Severity,
     survival::Fate,
 };
 use std::path::Path;
@@ -262,6 +263,9 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
         Turn::AsBad if change.fate_got_worse() => format!("{after}, depending on timing"),
         // The result itself may be good, such as `keeps all writes`, while a finding is an error.
         Turn::AsBad if !change.after.is_some_and(Found::is_bad) => "FAILS, as before".into(),
+        Turn::AsBad if has_new_warning(changes, change) => {
+            format!("{after}, as before; NEW WARNING")
+        }
         Turn::AsBad => format!("{after}, as before"),
 
         Turn::NewAndBad if !change.after.is_some_and(Found::is_bad) => "FAILS (new)".into(),
@@ -271,6 +275,16 @@ pub(crate) fn describe_change(changes: &Changes, change: &Change) -> String {
         Turn::Same if !is_unchanged(changes, change) => format!("{after}, as edited"),
         Turn::Same => after,
     }
+}
+
+/// Whether the change brings a warning about the event of this result.
+fn has_new_warning(changes: &Changes, change: &Change) -> bool {
+    let Some(event) = change.event else { return false };
+    let new_indices = change.findings.iter().filter(|index| !changes.has_old_cause(**index));
+    new_indices
+        .map(|index| &changes.findings[*index].finding)
+        .filter(|finding| !finding.is_hint && finding.accepted.is_none())
+        .any(|finding| finding.severity == Severity::Warning && finding.events.contains(&event))
 }
 
 fn keeps_only_earlier_writes(changes: &Changes, change: &Change) -> bool {
@@ -363,4 +377,30 @@ pub(super) fn is_untested(change: &Change) -> bool {
         change.after,
         Some(Found::Standing(Standing::NotProven | Standing::Undecided | Standing::Broken))
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use redis_conformance_verdicts::{
+        Verdict,
+        survival::{Event, Survival},
+    };
+
+    fn describe(before: &Survival, after: &Survival) -> String {
+        let [before, after] = [before, after].map(|result| Verdict::of_events([result.clone()]));
+        let mut changes = Changes::default();
+        changes.add_events("compose.yaml", &before, &after);
+        describe_change(&changes, &changes.changes[0])
+    }
+
+    #[test]
+    fn an_old_loss_does_not_hide_a_new_warning() {
+        let losing = Survival::sample(Event::NodeRebooted, Fate::Loses, None);
+        let mut stays_down = losing.clone().with("stays-down", Severity::Warning, "It stays down.");
+        stays_down.details.findings[0].events = vec![Event::NodeRebooted];
+
+        assert_eq!(describe(&losing, &stays_down), "LOSES writes, as before; NEW WARNING");
+        assert_eq!(describe(&stays_down, &stays_down), "LOSES writes, as before");
+    }
 }
