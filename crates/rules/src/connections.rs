@@ -15,7 +15,7 @@ use redis_conformance_manifest::{
         Via,
     },
     compose::is_loopback,
-    is_kustomization_file, network_policy,
+    is_kustomization_file, json, network_policy,
 };
 use redis_conformance_observation::observation::{
     ConnectionAttempt, ConnectionOutcome, EventObservation,
@@ -222,6 +222,14 @@ pub(super) fn drafts(
             {
                 fix.text = advice;
             }
+            if draft.is_from_rule(&WRONG_PORT)
+                && let Some((place, mismatch)) = misnamed_target_port(facts, connection)
+            {
+                let finding = &mut draft.finding;
+                finding.title = Some("A Service does not lead to the port of Redis".to_owned());
+                finding.text = format!("{} {mismatch}", finding.text);
+                finding.place = Some(place);
+            }
             failures.push(draft);
         }
 
@@ -364,6 +372,36 @@ fn fix_for_port(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option
         return None;
     }
     Some(format!("Set the `targetPort` of Service {} to {}.", dial.service.name, server.port))
+}
+
+/// If the Service is at fault and its `targetPort` is a name, returns that line, and a sentence
+/// with the name that the port of Redis has instead.
+fn misnamed_target_port(
+    facts: &ManifestFacts<'_>,
+    connection: &AppConnection,
+) -> Option<(Place, String)> {
+    // There is advice for the Service only if the Service is at fault.
+    fix_for_port(facts, connection)?;
+
+    let dial = connection.dial.as_ref()?;
+    let (_, port) = dial.hosts.first()?;
+    let service = facts.objects.get(&dial.service)?;
+    let (at, entry) = service.items_at("/spec/ports").find(|(_, entry)| entry["port"] == *port)?;
+    let target = entry["targetPort"].as_str()?;
+
+    let server = &facts.redis.server;
+    let container = facts.container(server)?;
+    let mut ports = json::list(container.json, "/ports").iter();
+    let declared = ports.find(|declared| declared["containerPort"] == server.port);
+    let naming = match declared.and_then(|declared| declared["name"].as_str()) {
+        Some(name) => format!("is named \"{name}\""),
+        None => "has no name".to_owned(),
+    };
+    let mismatch = format!(
+        "The `targetPort` is \"{target}\", but port {} of the container {naming}.",
+        server.port
+    );
+    Some((service.place_of(&format!("{at}/targetPort")), mismatch))
 }
 
 fn fix_for_host(facts: &ManifestFacts<'_>, connection: &AppConnection) -> Option<String> {

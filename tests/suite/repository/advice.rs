@@ -203,6 +203,20 @@ fn advice_for_a_wrong_port_names_the_side_that_is_wrong(
 }
 
 #[rstest]
+#[case("ports: [{name: tcp-redis, containerPort: 6379}]", "is named \"tcp-redis\".")]
+#[case("", "has no name.")]
+fn a_target_port_with_a_wrong_name_is_blamed(#[case] container: &str, #[case] naming: &str) {
+    let server = redis("Deployment", "kv", container, "");
+    let all = server.replace("[{port: 6379}]", "[{port: 6379, targetPort: redis}]")
+        + &client("REDIS_URL", "kv");
+    let found = finding(&Repository::of(&[("all.yaml", &all)]), "check", "client-wrong-port");
+
+    let mismatch = format!("is \"redis\", but port 6379 of the container {naming}");
+    assert!(found["text"].as_str().is_some_and(|text| text.contains(&mismatch)), "{found:#}");
+    assert_eq!(found["line"], 15, "{found:#}");
+}
+
+#[rstest]
 #[case::what_the_advice_brings("out-of-memory", "QUEUE_URL", "mail")]
 #[case::an_assumption("data-on-no-volume", "REDIS_URL", "sidekiq")]
 fn one_fault_of_two_variants_stays_one_finding(
