@@ -359,6 +359,7 @@ async fn test_versions(
     for set in &sets {
         values::point_at_patches(set, changes);
     }
+    order::defer_to_new_losses(changes);
     order::sort_findings(changes);
     changes.remarks.sort();
     changes.remarks.dedup();
