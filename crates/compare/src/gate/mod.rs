@@ -361,6 +361,8 @@ async fn test_versions(
     }
     order::defer_to_new_losses(changes);
     order::sort_findings(changes);
+    let states = sets.iter().flat_map(|set| set.states.iter().flatten());
+    changes.reword_remarks(states.map(|state| &state.applications.wording));
     changes.remarks.sort();
     changes.remarks.dedup();
     outcome

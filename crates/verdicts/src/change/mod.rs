@@ -302,6 +302,16 @@ impl Changes {
         wording.with_written_names(text)
     }
 
+    /// Gives the objects in the remarks the names of Compose, if all these deployments have them.
+    pub fn reword_remarks<'w>(&mut self, deployments: impl IntoIterator<Item = &'w Wording>) {
+        let wording = Wording::shared_by(deployments);
+        if wording.of_compose {
+            for remark in &mut self.remarks {
+                *remark = wording.with_written_names(remark);
+            }
+        }
+    }
+
     /// Adds the findings of a verdict, each once, and returns their indices.
     fn add_findings(&mut self, verdict: &Verdict) -> Vec<usize> {
         verdict.findings().into_iter().map(|new| self.add_finding(new)).collect()

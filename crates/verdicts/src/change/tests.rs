@@ -627,3 +627,15 @@ fn shared_results_name_the_deployment_that_ran() {
     assert_eq!(changes.deployments_sharing_results.len(), 1);
     assert_eq!(changes.deployments_sharing_results["base"], ["staging", "preview"]);
 }
+
+#[rstest]
+#[case::compose(true, "service redis was not tested")]
+#[case::also_kubernetes(false, "Deployment default/redis was not tested")]
+fn a_remark_has_the_names_of_compose(#[case] is_other_of_compose: bool, #[case] expected: &str) {
+    let wordings =
+        [true, is_other_of_compose].map(|of_compose| Wording { of_compose, ..Wording::default() });
+    let mut changes = Changes::default();
+    changes.remarks.push("Deployment default/redis was not tested".to_owned());
+    changes.reword_remarks(&wordings);
+    assert_eq!(changes.remarks, [expected]);
+}
