@@ -359,7 +359,6 @@ async fn test_versions(
     for set in &sets {
         values::point_at_patches(set, changes);
     }
-    order::defer_to_new_losses(changes);
     order::sort_findings(changes);
     let states = sets.iter().flat_map(|set| set.states.iter().flatten());
     changes.reword_remarks(states.map(|state| &state.applications.wording));
