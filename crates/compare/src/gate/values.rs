@@ -14,7 +14,8 @@ use redis_conformance_manifest::{
     Object, Place, is_manifest_name, normalize_path, only_document, pointer, relative,
 };
 use redis_conformance_verdicts::{
-    change::{Changes, Turn},
+    Reported,
+    change::{Change, Changes, Turn},
     finding::Severity,
 };
 use std::{
@@ -138,31 +139,37 @@ fn move_finding(changes: &mut Changes, index: usize, template: &Place, value: &E
     let EditedValue { key, place } = value;
     let reported = &mut changes.findings[index];
     let evidence = format!("the change edits the value `{key}`; the template is {template}");
-    reported.finding.evidence.insert(0, evidence);
-    reported.finding.place = Some(place.clone());
+    point_finding_at(reported, place, evidence);
     if let Some(fix) = &mut reported.finding.fix
         && let Some(denial) = fix.why_no_values.take()
     {
         fix.text = fix.text.replace(&denial, &format!(" Undo the edit of `{key}`."));
     }
-    // The excerpts quote the line of the template. They are not replaced with the line of the
-    // value, because it may be a secret, and only a run knows which values are.
-    reported.finding.excerpt = None;
-    reported.excerpt = None;
 
     // Each entry compares the results of one test in both versions, and lists the findings that
     // explain them.
     for compared_test in &mut changes.changes {
         let cites_template = compared_test.findings.contains(&index)
             && compared_test.place.as_ref() == Some(template);
-        if !cites_template {
-            continue;
+        if cites_template {
+            move_result(compared_test, template, place);
         }
+    }
+}
 
-        compared_test.place = Some(place.clone());
-        for reason in &mut compared_test.why {
-            *reason = reason.replace(&template.to_string(), &place.to_string());
-        }
+fn point_finding_at(reported: &mut Reported, edit: &Place, evidence: String) {
+    reported.finding.evidence.insert(0, evidence);
+    reported.finding.place = Some(edit.clone());
+    // The excerpts quote the old location. They are not replaced with the line of the edit, because
+    // it may hold a secret, and only a run knows which values are secret.
+    reported.finding.excerpt = None;
+    reported.excerpt = None;
+}
+
+fn move_result(result: &mut Change, old_place: &Place, edit: &Place) {
+    result.place = Some(edit.clone());
+    for reason in &mut result.why {
+        *reason = reason.replace(&old_place.to_string(), &edit.to_string());
     }
 }
 
@@ -205,9 +212,6 @@ fn patched_arguments(set: &ComparedSet, pair: &RedisPair) -> Option<Place> {
 }
 
 fn move_to_patch(set: &ComparedSet, container: &Place, patch: &Place, changes: &mut Changes) {
-    let old_text = container.to_string();
-    let new_text = patch.to_string();
-
     for index in 0..changes.findings.len() {
         let is_new = !changes.has_old_cause(index);
         let reported = &mut changes.findings[index];
@@ -217,23 +221,16 @@ fn move_to_patch(set: &ComparedSet, container: &Place, patch: &Place, changes: &
             continue;
         }
 
-        // The excerpts quote the container. The line of the patch may hold a secret.
-        reported.excerpt = None;
-        let finding = &mut reported.finding;
-        finding.excerpt = None;
-        finding.place = Some(patch.clone());
-        finding.text = finding.text.replace(&old_text, &new_text);
+        let text = &mut reported.finding.text;
+        *text = text.replace(&container.to_string(), &patch.to_string());
         let evidence = format!("the change edits the arguments of the container at {container}");
-        finding.evidence.insert(0, evidence);
+        point_finding_at(reported, patch, evidence);
     }
 
     for result in &mut changes.changes {
         let is_regression = result.system == set.name && result.turn == Turn::Worse;
         if is_regression && result.place.as_ref() == Some(container) {
-            result.place = Some(patch.clone());
-            for reason in &mut result.why {
-                *reason = reason.replace(&old_text, &new_text);
-            }
+            move_result(result, container, patch);
         }
     }
 }
