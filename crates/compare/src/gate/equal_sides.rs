@@ -61,7 +61,10 @@ pub(super) fn may_read(case: &Case, fields: &[IgnoredField]) -> bool {
     let steps = &case.scenario.steps;
     let runs_own_code =
         RUNS_COMMANDS.iter().any(|property| steps.any_has(*property)) || !rust_steps().is_empty();
-    if case.reads_only_files() || runs_own_code {
+    // An annotation, such as a checksum, may be all that makes applied manifests restart a pod.
+    let may_need_restart =
+        fields.contains(&IgnoredField::PodAnnotations) && steps.any_has(Property::AppliesManifests);
+    if case.reads_only_files() || runs_own_code || may_need_restart {
         return true;
     }
 

@@ -99,6 +99,7 @@ async fn everything_runs_if_the_edit_can_have_an_effect(
     ANNOTATION,
     "Then the field '/spec/template' of the object 'StatefulSet/jobs' contains 'ann'"
 )]
+#[case::as_a_checksum(ANNOTATION, "When the manifests are applied")]
 #[case::with_a_command(
     CPU_LIMIT,
     "When the document's commands are run\n\"\"\"\nkubectl get pods -o yaml\n\"\"\""
