@@ -323,12 +323,16 @@ mod tests {
         [results, RunResults { scenarios, ..RunResults::default() }]
     }
 
-    fn exits(base: RunResults, change: RunResults) -> [Exit; 2] {
+    fn upgrade_with(ending: Ending) -> RunResults {
+        let scenarios = vec![result(9, Some(Event::Upgrade), ending)];
+        RunResults { scenarios, ..RunResults::default() }
+    }
+
+    fn exits(base: RunResults, change: RunResults, upgrade: Ending) -> [Exit; 2] {
         let request = GateRequest::sample(Path::new("."));
         let configs = [Config::default(), Config::default()];
         let judge = ChangeJudge { configs: &configs, request: &request, sets: &[] };
-        let scenarios = vec![result(9, Some(Event::Upgrade), Ending::Clean)];
-        let upgrade = RunResults { scenarios, ..RunResults::default() };
+        let upgrade = upgrade_with(upgrade);
         let results = SetResults { base, change, upgrade, ..SetResults::default() };
         let changes = judge.judge_alone(&ComparedSet::default(), &results);
         [false, true].map(|strict| changes.exit(strict).exit)
@@ -341,10 +345,13 @@ mod tests {
         fn skipping_the_base_gives_the_same_exit_code_as_running_it(
             base in proptest::array::uniform6(ending()),
             change in proptest::array::uniform6(ending()),
+            upgrade in ending(),
         ) {
             let (base, change) = (run(base), run(change));
-            if let Some(partial) = partial_base(&base, &change) {
-                prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
+            if !needs_whole_base_for(&upgrade_with(upgrade), &change)
+                && let Some(partial) = partial_base(&base, &change)
+            {
+                prop_assert_eq!(exits(partial, change.clone(), upgrade), exits(base, change, upgrade));
             }
         }
 
@@ -361,7 +368,8 @@ mod tests {
                 && let Some(mut partial) = partial_base(&ordinary_base, &ordinary_change)
             {
                 partial.scenarios.extend(capacity.base.scenarios);
-                prop_assert_eq!(exits(partial, change.clone()), exits(base, change));
+                let upgrade = Ending::Clean;
+                prop_assert_eq!(exits(partial, change.clone(), upgrade), exits(base, change, upgrade));
             }
         }
     }
@@ -393,11 +401,8 @@ mod tests {
 
     #[test]
     fn a_risk_of_the_upgrade_needs_no_base_if_an_event_has_it_too() {
-        let needs_base = |ending, of_change| {
-            let scenarios = vec![result(9, Some(Event::Upgrade), ending)];
-            let upgrade = RunResults { scenarios, ..RunResults::default() };
-            needs_whole_base_for(&upgrade, &run([of_change; 6]))
-        };
+        let needs_base =
+            |ending, of_change| needs_whole_base_for(&upgrade_with(ending), &run([of_change; 6]));
         assert!(!needs_base(Ending::Risk, Ending::Risk));
         assert!(needs_base(Ending::Risk, Ending::Clean));
         assert!(needs_base(Ending::Lucky, Ending::Lucky));
