@@ -1,6 +1,6 @@
 //! The fields of a pod that the local runtime does not carry out, and what may still read them.
 
-use redis_conformance_manifest::{ManifestSet, Workload, json, pointer};
+use redis_conformance_manifest::{ManifestSet, Object, Workload, json, pointer};
 use serde_json::Value;
 
 /// Annotations of these domains instruct Kubernetes, `kubectl` or this program.
@@ -21,7 +21,7 @@ impl IgnoredField {
 
     /// Removes the field from `copy`, which is a copy of the workload's JSON. A map that becomes
     /// empty is removed too.
-    pub fn remove(self, copy: &mut Value, workload: Workload<'_>) {
+    fn remove(self, copy: &mut Value, workload: Workload<'_>) {
         match self {
             // The annotations of a bare Pod are those of the object, which tools such as Helm obey.
             Self::PodAnnotations if workload.template.is_empty() => {}
@@ -47,7 +47,7 @@ impl IgnoredField {
     }
 
     /// Whether an object reads the field: a pod through the downward API, or a quota.
-    pub fn is_read_in(self, set: &ManifestSet) -> bool {
+    fn is_read_in(self, set: &ManifestSet) -> bool {
         let paths: &[&str] = match self {
             Self::PodAnnotations => &["metadata.annotations"],
             Self::Cpu => &["requests.cpu", "limits.cpu"],
@@ -69,6 +69,25 @@ impl IgnoredField {
         let text = text.to_lowercase();
         words.iter().any(|word| text.contains(word))
     }
+}
+
+/// Returns the objects without those of the `fields` that none of them reads.
+pub fn without_ignored_fields(set: &ManifestSet, fields: &[IgnoredField]) -> ManifestSet {
+    let unread = Vec::from_iter(fields.iter().filter(|field| !field.is_read_in(set)));
+    let mut objects = Vec::new();
+    for object in &set.objects {
+        let mut json = object.json.clone();
+        // An API server checks even the fields that nothing carries out.
+        if let Some(workload) = Workload::of(object)
+            && object.refusals().is_empty()
+        {
+            for field in &unread {
+                field.remove(&mut json, workload);
+            }
+        }
+        objects.push(Object::made(json, object.place.clone()));
+    }
+    ManifestSet::of(objects)
 }
 
 fn is_instruction(key: &str) -> bool {

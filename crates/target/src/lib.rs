@@ -38,7 +38,7 @@ pub use accepted::{RefusedObject, apply_accepted, strategy_patch};
 pub use addresses::{ForeignServer, OwnAddresses};
 use async_trait::async_trait;
 pub use capacity::{Disk, Volume};
-pub use ignored::IgnoredField;
+pub use ignored::{IgnoredField, without_ignored_fields};
 pub use inactive::{DOCKER_STORE, InactiveObject, InactiveObjects, InactiveReason, POLLED_LIMIT};
 pub use links::{Link, Loss};
 pub use manner::Manner;
@@ -486,6 +486,11 @@ pub trait Target: Send + Sync {
     /// target, where namespaces may have been renamed.
     fn host(&self, name: &str) -> String {
         name.to_owned()
+    }
+
+    /// Returns the fields of a pod that the target does not carry out.
+    fn ignored_fields(&self) -> &'static [IgnoredField] {
+        &[]
     }
 
     /// Shortens these waits from now on, if the target implements the kubelet itself.

@@ -43,6 +43,22 @@ fn a_pod_annotation_gets_only_the_upgrade() {
     assert_eq!(report["exit"]["code"], 0, "{report:#}");
 }
 
+#[rstest]
+#[case::an_annotation("{labels:", "{annotations: {team: shop}, labels:", Value::Null)]
+#[case::a_label("{labels: {", "{labels: {team: shop, ", json!({"lost": 0}))]
+fn only_an_edit_that_the_target_carries_out_is_rolled_back(
+    #[case] from: &str,
+    #[case] to: &str,
+    #[case] rollback: Value,
+) {
+    let shop = history(&[("old/r.yaml", CLAIM)], &[("new/r.yaml", &CLAIM.replace(from, to))]);
+    let mut verify = crate::executable::command();
+    verify.args("verify new --from old --event upgrade --format json".split(' '));
+    let report = verify.current_dir(shop.path()).finish().json();
+    let result = &report["survival"][0]["results"]["upgrade"];
+    assert_eq!([&result["fate"], &result["rollback"]], [&json!("keeps"), &rollback], "{report:#}");
+}
+
 #[test]
 #[ignore = "slow: a failover that does not happen"]
 fn with_fail_fast_an_event_that_confirms_a_new_error_ends_the_gate() {

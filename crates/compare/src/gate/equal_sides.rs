@@ -4,11 +4,8 @@
 //! upgrade, and the scenarios that may read an edited field.
 
 use super::{
-    inputs::RunInput,
-    request::GateRequest,
-    set::ComparedSet,
-    sharing::{depends_on_more_than_objects, without_ignored_fields},
-    state::DeploymentState,
+    inputs::RunInput, request::GateRequest, set::ComparedSet,
+    sharing::depends_on_more_than_objects, state::DeploymentState,
 };
 use redis_conformance_manifest::{ManifestSet, is_manifest_name};
 use redis_conformance_plan::spec::Property;
@@ -16,7 +13,7 @@ use redis_conformance_scenario::{
     case::Case,
     steps::{own::rust_steps, phrase::named_by},
 };
-use redis_conformance_target::IgnoredField;
+use redis_conformance_target::{IgnoredField, without_ignored_fields};
 use std::collections::BTreeMap;
 
 /// A step with one of these properties runs `kubectl` or a program that may read any field.

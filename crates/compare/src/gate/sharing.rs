@@ -20,7 +20,7 @@ use redis_conformance_manifest::{
     ManifestSet, Object, Roles, Workload, applications::ApplicationAnalysis, json, pointer,
 };
 use redis_conformance_plan::config_file::Config;
-use redis_conformance_target::IgnoredField;
+use redis_conformance_target::{IgnoredField, without_ignored_fields};
 use redis_conformance_verdicts::{ScenarioResult, change::Changes, survival::Event};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,25 +165,6 @@ fn sharing_key(
     let workloads = old.redis_workloads.iter().chain(&new.redis_workloads);
     let limits = Vec::from_iter(workloads.map(|redis| set.limits_for(redis)));
     Some(digest((version_keys, cache_count, required_events, edited, predicted, limits)))
-}
-
-/// Returns the objects without those of the `fields` that none of them reads.
-pub(super) fn without_ignored_fields(set: &ManifestSet, fields: &[IgnoredField]) -> ManifestSet {
-    let unread = Vec::from_iter(fields.iter().filter(|field| !field.is_read_in(set)));
-    let mut objects = Vec::new();
-    for object in &set.objects {
-        let mut json = object.json.clone();
-        // An API server checks even the fields that nothing carries out.
-        if let Some(workload) = Workload::of(object)
-            && object.refusals().is_empty()
-        {
-            for field in &unread {
-                field.remove(&mut json, workload);
-            }
-        }
-        objects.push(Object::made(json, object.place.clone()));
-    }
-    ManifestSet::of(objects)
 }
 
 pub(super) fn depends_on_more_than_objects(state: &DeploymentState) -> bool {

@@ -515,6 +515,10 @@ impl<T: Target + ?Sized> Target for Recorded<T> {
         result
     }
 
+    fn ignored_fields(&self) -> &'static [redis_conformance_target::IgnoredField] {
+        self.inner.ignored_fields()
+    }
+
     fn skip_waits(&self, skip: redis_conformance_target::Skip) {
         self.inner.skip_waits(skip);
     }

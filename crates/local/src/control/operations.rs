@@ -30,8 +30,8 @@ use redis_conformance_images::CLIENT_IMAGE;
 use redis_conformance_manifest::{Object, ObjectKey, Place};
 use redis_conformance_registry::Pull;
 use redis_conformance_target::{
-    Applied, Attached, CLIENT_LABEL, ContainerRef, Disk, ExecOutput, Kill, Link, Loss, Order,
-    Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
+    Applied, Attached, CLIENT_LABEL, ContainerRef, Disk, ExecOutput, IgnoredField, Kill, Link,
+    Loss, Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
     permanent_obstacle, schedulable,
 };
 use serde_json::{Value, json};
@@ -423,6 +423,10 @@ impl Target for LocalTarget {
     /// Does nothing, because limits are always enforced here: by a cgroup, or else by polling.
     async fn enforce_memory_limits(&self) -> Result<(), TargetError> {
         Ok(())
+    }
+
+    fn ignored_fields(&self) -> &'static [IgnoredField] {
+        &IgnoredField::ALL
     }
 
     /// Chooses the waits that the kubelets shorten from now on, such as probe delays.

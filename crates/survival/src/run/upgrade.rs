@@ -14,11 +14,13 @@ use crate::{
     Result, SurvivalError, deadline::WaitProgress, deployment::LiveDeployment, fault::Deletion,
 };
 use redis_conformance_base::image::{FileCompatibility, ImageRef};
+use redis_conformance_manifest::ManifestSet;
 use redis_conformance_observation::{
     observation::{EventObservation, OpenLogin, SettledState, Upgrade},
     result::Rollback,
     view::{HealthProblem, HealthView, Member, ProblemKind},
 };
+use redis_conformance_target::without_ignored_fields;
 use serde_json::json;
 use std::{cell::RefCell, collections::BTreeSet, mem, slice};
 
@@ -179,7 +181,8 @@ pub async fn roll_back(run: &SurvivalRun, claim_deletion: Option<String>) -> Res
     // Pods that a stuck rollout never replaced need no rollback.
     let is_stuck =
         run.view().members.iter().any(|member| runs_old_manifests(&run.deployment, member));
-    if is_stuck || run.observation().upgrade.is_none() {
+    if is_stuck || run.observation().upgrade.is_none() || edits_only_ignored_fields(run, &old_plan)
+    {
         return Ok(());
     }
 
@@ -200,6 +203,17 @@ pub async fn roll_back(run: &SurvivalRun, claim_deletion: Option<String>) -> Res
     observation.views.truncate(views_before_rollback);
     observation.upgrade.get_or_insert_default().rollback = Some(rollback);
     Ok(())
+}
+
+/// Whether the upgrade has edited nothing but fields that the target does not carry out. The
+/// rollback would then repeat the rollout that was just tested.
+fn edits_only_ignored_fields(run: &SurvivalRun, old_plan: &SurvivalPlan) -> bool {
+    let versions = [old_plan, &run.plan].map(|plan| ManifestSet::of(plan.objects.clone()));
+    let are_equal_without = |fields| {
+        let [old, new] = versions.each_ref().map(|set| without_ignored_fields(set, fields));
+        old.hashes() == new.hashes()
+    };
+    !are_equal_without(&[]) && are_equal_without(run.target().ignored_fields())
 }
 
 /// Counts the writes from before the upgrade that are missing after the rollback. `run` is the
