@@ -83,6 +83,54 @@ fn a_password_beside_a_client_of_unknown_address(
     assert!(!answer.output.contains("made-up"), "{}", answer.output);
 }
 
+#[rstest]
+#[case::another_value("made-up-2", 4, "first password. No file shows the password for REDIS_URL")]
+#[case::the_same_value("made-up-1", 0, "nothing got worse")]
+fn a_first_password_beside_a_setting_that_may_hold_it(
+    #[case] value: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let client = CLIENT.replace(
+        "valueFrom: {secretKeyRef: {name: by-hand, key: url}}",
+        &format!("value: 'redis://jobs'}}, {{name: PASSWORD, value: {value}"),
+    );
+    let with_password = REDIS.replace("'yes'", "'yes', --requirepass, made-up-1");
+
+    let before = [("a/r.yaml", REDIS), ("a/c.yaml", &client), ("a/s.yaml", SERVICE)];
+    between(&before, &[("a/r.yaml", &with_password)], &["--event", "pod-deleted"])
+        .is(exit, &[words]);
+}
+
+#[rstest]
+#[case::the_patch("prod/args.yaml", "prod/args.yaml:")]
+#[case::the_base("base/r.yaml", "base/r.yaml:")]
+fn a_dropped_argument_is_reported_in_the_edited_file(#[case] edited: &str, #[case] place: &str) {
+    let patch = "- {op: add, path: /spec/template/spec/containers/0/args/-, value: --hz 20}";
+    let before = [
+        ("base/r.yaml", REDIS),
+        ("base/kustomization.yaml", "resources: [r.yaml]"),
+        ("prod/args.yaml", patch),
+        (
+            "prod/kustomization.yaml",
+            "resources: [../base]\npatches: [{path: args.yaml, target: {kind: Deployment}}]",
+        ),
+    ];
+    let text = if edited == "base/r.yaml" {
+        REDIS.replace("--appendonly, 'yes'", "--databases, '16'")
+    } else {
+        patch.replace("add", "replace").replace("/-, value: --hz 20", ", value: [--hz, '20']")
+    };
+    let answer = between(&before, &[(edited, &text)], &["--event", "container-killed"]);
+    answer.is(1, &[&format!("--> {place}")]);
+    assert_eq!(
+        answer.output.contains("args.yaml:"),
+        edited == "prod/args.yaml",
+        "{}",
+        answer.output
+    );
+}
+
 #[test]
 fn a_client_that_imports_a_whole_secret_need_not_use_its_new_password() {
     let secret =

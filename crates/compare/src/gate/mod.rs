@@ -357,7 +357,7 @@ async fn test_versions(
     }
     predictions::mark_old_warnings(&judge, changes);
     for set in &sets {
-        values::point_at_patches(set, changes);
+        values::point_at_patches(set, &versions[Side::Change], changed_files, changes);
     }
     order::sort_findings(changes);
     let states = sets.iter().flat_map(|set| set.states.iter().flatten());

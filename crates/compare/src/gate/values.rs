@@ -175,9 +175,19 @@ fn move_result(result: &mut Change, old_place: &Place, edit: &Place) {
 
 /// Moves the new findings and the regressions that point at the container of a Redis to the patch
 /// that changes its arguments. A setting that a patch drops has no line of its own.
-pub(super) fn point_at_patches(set: &ComparedSet, changes: &mut Changes) {
+pub(super) fn point_at_patches(
+    set: &ComparedSet,
+    version: &VersionCheckout,
+    changed_files: &[PathBuf],
+    changes: &mut Changes,
+) {
+    let is_edited = |place: &Place| {
+        version.path_in_repository(&place.file).is_some_and(|file| changed_files.contains(&file))
+    };
     for pair in redis_pairs(set) {
-        if let Some(patch) = patched_arguments(set, &pair) {
+        if !is_edited(&pair.after.server.id.place)
+            && let Some(patch) = patched_arguments(set, &pair)
+        {
             move_to_patch(set, &pair.after.server.id.place, &patch, changes);
         }
     }

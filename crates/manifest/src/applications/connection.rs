@@ -264,6 +264,17 @@ impl AppConnection {
         Some(self.describe_untested(self.unknown.as_ref()?))
     }
 
+    /// Whether a run logs in to this Redis with its own credentials, because those of the
+    /// application are unknown.
+    pub fn has_untested_login_to(&self, redis: &ObjectKey) -> bool {
+        let has_test_login =
+            self.dial.as_ref().is_some_and(|dial| dial.login == ClientLogin::TestCredentials);
+        self.must_be_tried()
+            && has_test_login
+            && self.unknown.is_some()
+            && self.redis.contains(redis)
+    }
+
     pub fn describe_untested(&self, reason: &str) -> String {
         format!("{} of {} was not tested: {reason}", self.setting, self.describe_clients())
     }

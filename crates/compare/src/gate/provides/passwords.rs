@@ -1,11 +1,16 @@
 //! Finds the clients of which no run can show that they log in with a first or changed password,
-//! because the files do not hold their address.
+//! because the files do not show their address or their password.
 //!
 //! Each becomes a [`PredictedLoss`].
 
 use super::routes::ComparedRedis;
 use crate::gate::loss::PredictedLoss;
-use redis_conformance_manifest::{Object, applications::AppConnection, roles::Redis};
+use redis_conformance_manifest::{
+    Object,
+    applications::AppConnection,
+    compose::STAND_IN_PASSWORD,
+    roles::{Redis, Variable},
+};
 use redis_conformance_verdicts::finding::Severity;
 
 pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
@@ -15,14 +20,9 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 
     let mut losses = Vec::new();
     for connection in &redis.pair.new.state.applications.connections {
-        if !has_unknown_address(connection) || reads_password_of_redis(connection, redis) {
-            continue;
-        }
-
+        let Some(gap) = describe_gap(connection, redis) else { continue };
         let text = format!(
-            "{redis_name} gets {edit}. No file holds the value of {} in {}, so nothing shows that \
-             it can still log in.",
-            connection.setting,
+            "{redis_name} gets {edit}. {gap} in {}, so nothing shows that it can still log in.",
             connection.clients.join(", ")
         );
         let fix = "Supply the value with `--with FILE`. Or give the client the password, and then \
@@ -51,6 +51,28 @@ fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
     differs.then_some("another password")
 }
 
+/// Says what the files lack for a run to log in as the client does. `None` if they lack nothing, or
+/// if the client gets the password of Redis.
+fn describe_gap(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Option<String> {
+    let password = redis.new.password.as_ref()?;
+    let variables = own_variables(connection, redis);
+    let has_same_source =
+        |variable: &Variable| variable.source.is_some() && variable.source == password.source;
+    if variables.iter().any(has_same_source) {
+        return None;
+    }
+    if has_unknown_address(connection) {
+        return Some(format!("No file holds the value of {}", connection.setting));
+    }
+
+    let value = password.value.as_deref().filter(|value| *value != STAND_IN_PASSWORD);
+    let has_same_value =
+        |variable: &Variable| value.is_some() && variable.value.as_deref() == value;
+    let is_untested = connection.has_untested_login_to(&redis.new.server.id.workload)
+        && !variables.iter().any(has_same_value);
+    is_untested.then(|| format!("No file shows the password for {}", connection.setting))
+}
+
 /// Whether the address is in no file, or has a placeholder for its host.
 fn has_unknown_address(connection: &AppConnection) -> bool {
     let address = &connection.address;
@@ -58,23 +80,18 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
-/// Whether the client names the entry that holds the password of Redis. `envFrom` does not count,
-/// because it imports a new entry that the client knows nothing about.
-fn reads_password_of_redis(connection: &AppConnection, redis: &ComparedRedis<'_>) -> bool {
+/// Returns the variables that the client names itself. `envFrom` does not count, because it imports
+/// a new entry that the client knows nothing about.
+fn own_variables(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Vec<Variable> {
     let view = &redis.pair.new;
-    let source = redis.new.password.as_ref().and_then(|password| password.source.as_ref());
-    let (Some(source), Some(client)) = (source, view.workload(&connection.workload)) else {
-        return false;
-    };
+    let Some(client) = view.workload(&connection.workload) else { return Vec::new() };
 
+    let mut own = Vec::new();
     for container in client.containers() {
-        let variables = view.index.environment(&container);
-        for variable in variables.iter().filter(|variable| variable.source.as_ref() == Some(source))
-        {
-            if container.items("env").any(|(_, entry)| entry["name"] == variable.name) {
-                return true;
-            }
-        }
+        let is_named = |variable: &&Variable| {
+            container.items("env").any(|(_, entry)| entry["name"] == variable.name)
+        };
+        own.extend(view.index.environment(&container).iter().filter(is_named).cloned());
     }
-    false
+    own
 }
