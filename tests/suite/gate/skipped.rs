@@ -1,6 +1,7 @@
 //! What `gate` need not run, and how it reads manifests that build only as a repaired copy.
 
 use super::{CLAIM, Files, between, command, forgetful, gate, history};
+use crate::trace::Trace;
 use redis_conformance_testing::Finish as _;
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -118,6 +119,42 @@ fn an_old_build_error_in_a_new_folder(#[case] is_moved: bool, #[case] exit: i32)
         change.extend(base.iter().map(|(file, _text)| (*file, "")));
     }
     between(base, &change, &[]).is(exit, &[]);
+}
+
+#[test]
+fn the_only_scenario_of_a_run_is_repeated_alone_if_it_is_late() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let once = folder.path().join("once");
+    let mut first_attempt = Trace::at(&once);
+    first_attempt.write("yes\n");
+    let feature = format!(
+        r#"Feature: Jobs
+@JOB-1
+Rule: It answers
+Scenario: once
+Given Redis runs
+And clients keep writing keys
+When the document's procedure is run
+"""
+if read -r -t 0.2 <{once:?}; then
+  kubectl exec jobs-0 -- redis-cli CLIENT PAUSE 5000
+  kubectl exec jobs-0 -- redis-cli PING
+fi
+"""
+Then the outage lasts at most 3 seconds
+"#
+    );
+    let before = [
+        ("redis-conformance.yaml", "systems: {depot: {features: depot.feature, manifests: a}}"),
+        ("depot.feature", &feature),
+        ("a/r.yaml", CLAIM),
+    ];
+    let harmless = CLAIM.replace("'yes'", "'yes', --hz, '20'");
+    let shop = history(&before, &[("a/r.yaml", &harmless)]);
+    let report =
+        gate(shop.path(), &["--base", "main", "--guarantee", "JOB-1", "--format", "json"]).json();
+    assert_eq!(report["changes"][0]["after"], "holds", "{report:#}");
+    assert_eq!(report["exit"]["code"], 0, "{report:#}");
 }
 
 #[rstest]

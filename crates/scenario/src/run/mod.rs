@@ -167,13 +167,15 @@ impl Runner {
         // All attempts of a round are of one kind.
         let allowed = attempts.first().map_or(self.room, |attempt| attempt.room(self.room));
         let room = RoomLimits::new(allowed.assured(), allowed.max().min(max_running));
+        let is_retry_for_load = attempts.iter().any(CaseAttempt::was_retried_for_load);
+        let has_other_runs = self.room_share.is_some() && !is_retry_for_load;
         let round = Round {
             environments: Arc::new(Environments::of(Arc::clone(&self.provider), &cases)),
             limits,
             room,
-            is_retry_for_load: attempts.iter().any(CaseAttempt::was_retried_for_load),
+            is_retry_for_load,
             max_running,
-            is_crowded: room.max() > 1 && cases.len() > 1,
+            is_crowded: room.max() > 1 && (cases.len() > 1 || has_other_runs),
         };
 
         let results = self.run_concurrently(&cases, attempts, &round, on_result).await;
