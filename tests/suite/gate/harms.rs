@@ -103,6 +103,42 @@ fn a_first_password_beside_a_setting_that_may_hold_it(
 }
 
 #[rstest]
+#[case::the_same_secret("login", Some("made-up-1"), 0)]
+#[case::whose_file_is_not_committed("login", None, 0)]
+#[case::another_secret("other", Some("made-up-1"), 4)]
+fn a_first_password_in_a_compose_secret(
+    #[case] mounted: &str,
+    #[case] password: Option<&str>,
+    #[case] exit: i32,
+) {
+    let project = |arguments: &str, client: &str| {
+        format!(
+            "services:
+  redis:
+    image: redis:7
+    command: sh -c 'exec redis-server --appendonly yes {arguments}'
+    secrets: [login]
+    volumes: [data:/data]
+  web: {{image: example.invalid/web, environment: [REDIS_HOST=redis{client}], secrets: [{mounted}]}}
+volumes: {{data: {{}}}}
+secrets: {{login: {{file: login.txt}}, other: {{file: other.txt}}}}
+"
+        )
+    };
+    let open = project("", "");
+    let closed = project(
+        "--requirepass \"$$(cat /run/secrets/login)\"",
+        &format!(", REDIS_PASSWORD_FILE=/run/secrets/{mounted}"),
+    );
+
+    let mut before = vec![("a/compose.yaml", open.as_str()), ("a/other.txt", "made-up-2")];
+    before.extend(password.map(|password| ("a/login.txt", password)));
+    let words = if exit == 0 { "nothing got worse" } else { "No file shows the password" };
+    between(&before, &[("a/compose.yaml", &closed)], &["--event", "container-killed"])
+        .is(exit, &[words]);
+}
+
+#[rstest]
 #[case::the_patch("prod/args.yaml", "prod/args.yaml:")]
 #[case::the_base("base/r.yaml", "base/r.yaml:")]
 fn a_dropped_argument_is_reported_in_the_edited_file(#[case] edited: &str, #[case] place: &str) {

@@ -6,10 +6,11 @@
 use super::routes::ComparedRedis;
 use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
-    Object,
+    Object, ObjectIndex, Workload,
     applications::AppConnection,
     compose::STAND_IN_PASSWORD,
-    roles::{Redis, Variable},
+    json,
+    roles::{Password, Redis, Variable},
 };
 use redis_conformance_verdicts::finding::Severity;
 
@@ -25,8 +26,8 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
             "{redis_name} gets {edit}. {gap} in {}, so nothing shows that it can still log in.",
             connection.clients.join(", ")
         );
-        let fix = "Supply the value with `--with FILE`. Or give the client the password, and then \
-                   accept this finding.";
+        let fix = "Give the client the password of Redis in a variable of its own. If it has the \
+                   password already, accept this finding.";
         let place = connection.place.clone();
         losses.push(PredictedLoss::new(
             "not-tested",
@@ -55,10 +56,12 @@ fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
 /// if the client gets the password of Redis.
 fn describe_gap(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Option<String> {
     let password = redis.new.password.as_ref()?;
-    let variables = own_variables(connection, redis);
+    let client = redis.pair.new.workload(&connection.workload)?;
+    let index = &redis.pair.new.index;
+    let variables = own_variables(client, index);
     let has_same_source =
         |variable: &Variable| variable.source.is_some() && variable.source == password.source;
-    if variables.iter().any(has_same_source) {
+    if variables.iter().any(has_same_source) || mounts_password(client, password, index) {
         return None;
     }
     if has_unknown_address(connection) {
@@ -80,18 +83,25 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
+/// Whether the client mounts a file with the password, or the Secret that holds it.
+fn mounts_password(client: Workload<'_>, password: &Password, index: &ObjectIndex<'_>) -> bool {
+    let holder = password.source.as_ref().map(|(holder, _key)| holder.name.as_str());
+    let volumes = json::list(&client.object.json, &format!("{}/volumes", client.pod_spec()));
+    let mut secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
+    let mut files = client.containers().flat_map(|container| index.mounted_files(&container));
+    secrets.any(|name| holder == Some(name))
+        || files.any(|file| password.value.as_deref().map(str::trim) == Some(file.content.trim()))
+}
+
 /// Returns the variables that the client names itself. `envFrom` does not count, because it imports
 /// a new entry that the client knows nothing about.
-fn own_variables(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Vec<Variable> {
-    let view = &redis.pair.new;
-    let Some(client) = view.workload(&connection.workload) else { return Vec::new() };
-
+fn own_variables(client: Workload<'_>, index: &ObjectIndex<'_>) -> Vec<Variable> {
     let mut own = Vec::new();
     for container in client.containers() {
         let is_named = |variable: &&Variable| {
             container.items("env").any(|(_, entry)| entry["name"] == variable.name)
         };
-        own.extend(view.index.environment(&container).iter().filter(is_named).cloned());
+        own.extend(index.environment(&container).iter().filter(is_named).cloned());
     }
     own
 }
