@@ -106,6 +106,7 @@ fn a_first_password_beside_a_setting_that_may_hold_it(
 #[case::the_same_secret("login", Some("made-up-1"), 0)]
 #[case::whose_file_is_not_committed("login", None, 0)]
 #[case::another_secret("other", Some("made-up-1"), 4)]
+#[case::two_files_that_are_not_committed("absent", None, 4)]
 fn a_first_password_in_a_compose_secret(
     #[case] mounted: &str,
     #[case] password: Option<&str>,
@@ -121,7 +122,7 @@ fn a_first_password_in_a_compose_secret(
     volumes: [data:/data]
   web: {{image: example.invalid/web, environment: [REDIS_HOST=redis{client}], secrets: [{mounted}]}}
 volumes: {{data: {{}}}}
-secrets: {{login: {{file: login.txt}}, other: {{file: other.txt}}}}
+secrets: {{login: {{file: login.txt}}, other: {{file: other.txt}}, absent: {{file: absent.txt}}}}
 "
         )
     };

@@ -13,6 +13,7 @@ use redis_conformance_manifest::{
     roles::{Password, Redis, Variable},
 };
 use redis_conformance_verdicts::finding::Severity;
+use std::path::Path;
 
 pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let Some(edit) = describe_password_edit(redis.old, redis.new) else { return Vec::new() };
@@ -56,12 +57,14 @@ fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
 /// if the client gets the password of Redis.
 fn describe_gap(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Option<String> {
     let password = redis.new.password.as_ref()?;
-    let client = redis.pair.new.workload(&connection.workload)?;
+    let client = redis.pair.new.workload(&connection.workload);
     let index = &redis.pair.new.index;
-    let variables = own_variables(client, index);
+    let variables = client.map_or_default(|client| own_variables(client, index));
     let has_same_source =
         |variable: &Variable| variable.source.is_some() && variable.source == password.source;
-    if variables.iter().any(has_same_source) || mounts_password(client, password, index) {
+    if variables.iter().any(has_same_source)
+        || client.is_some_and(|client| mounts_password(client, password, index))
+    {
         return None;
     }
     if has_unknown_address(connection) {
@@ -89,8 +92,15 @@ fn mounts_password(client: Workload<'_>, password: &Password, index: &ObjectInde
     let volumes = json::list(&client.object.json, &format!("{}/volumes", client.pod_spec()));
     let mut secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
     let mut files = client.containers().flat_map(|container| index.mounted_files(&container));
+    let holds_password = |content: &str, path: &str| {
+        // Every secret file that is not committed has the stand-in, so only its name tells.
+        let has_same_name =
+            password.source.as_ref().is_some_and(|(_holder, key)| Path::new(path).ends_with(key));
+        password.value.as_deref().map(str::trim) == Some(content)
+            && (content != STAND_IN_PASSWORD || has_same_name)
+    };
     secrets.any(|name| holder == Some(name))
-        || files.any(|file| password.value.as_deref().map(str::trim) == Some(file.content.trim()))
+        || files.any(|file| holds_password(file.content.trim(), &file.path))
 }
 
 /// Returns the variables that the client names itself. `envFrom` does not count, because it imports
