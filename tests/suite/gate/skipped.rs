@@ -121,12 +121,14 @@ fn an_old_build_error_in_a_new_folder(#[case] is_moved: bool, #[case] exit: i32)
     between(base, &change, &[]).is(exit, &[]);
 }
 
-#[test]
-fn the_only_scenario_of_a_run_is_repeated_alone_if_it_is_late() {
+#[rstest]
+#[case::by_its_run("late\n", false)]
+#[case::and_after_all_other_runs("late\nlate\n", true)]
+fn a_late_scenario_is_repeated(#[case] delays: &str, #[case] is_repeated_by_gate: bool) {
     let folder = tempfile::tempdir().expect("a folder");
     let once = folder.path().join("once");
-    let mut first_attempt = Trace::at(&once);
-    first_attempt.write("yes\n");
+    let mut late_attempts = Trace::at(&once);
+    late_attempts.write(delays);
     let feature = format!(
         r#"Feature: Jobs
 @JOB-1
@@ -153,8 +155,9 @@ Then the outage lasts at most 3 seconds
     let shop = history(&before, &[("a/r.yaml", &harmless)]);
     let report =
         gate(shop.path(), &["--base", "main", "--guarantee", "JOB-1", "--format", "json"]).json();
-    assert_eq!(report["changes"][0]["after"], "holds", "{report:#}");
+    assert_eq!(late_attempts.read(), "", "an attempt was not delayed");
     assert_eq!(report["exit"]["code"], 0, "{report:#}");
+    assert_eq!(report.to_string().contains("a race decides it"), is_repeated_by_gate, "{report:#}");
 }
 
 #[rstest]

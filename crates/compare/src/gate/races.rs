@@ -160,7 +160,9 @@ fn possible_races(set: &ComparedSet, set_results: &SetResults, report: &Changes)
     let is_deterministic = |regression: &Change| {
         let has_single_pod =
             after.is_none_or(|state| state.is_single_pod(Some(&regression.subject)));
-        has_single_pod && !depends_on_the_moment(set, set_results, regression)
+        has_single_pod
+            && !depends_on_the_moment(set, set_results, regression)
+            && !was_retried_for_load(set_results, regression)
     };
     let mut races = report.possible_races(&set.name, is_deterministic);
 
@@ -193,6 +195,13 @@ fn depends_on_the_moment(set: &ComparedSet, set_results: &SetResults, regression
         .filter_map(|result| result.survival.as_deref())
         .filter(|result| Some(result.event) == regression.event)
         .any(|result| result.redis == regression.subject && loses_a_part(result))
+}
+
+/// Whether the load may have decided the result of a guarantee. The retry within a run waits only
+/// for the scenarios of that run, and not for the other runs of the gate.
+fn was_retried_for_load(set_results: &SetResults, regression: &Change) -> bool {
+    let mut results = set_results.change.scenarios.iter();
+    results.any(|result| result.guarantee == regression.subject && result.retried.is_some())
 }
 
 fn loses_a_part(result: &Survival) -> bool {
