@@ -324,6 +324,17 @@ fn the_events_run_with_the_values(#[case] keys: &str, #[case] name: &str) {
     answer.is(1, &[name, "keeps all writes → LOSES writes"]);
 }
 
+#[rstest]
+#[case::none("pod-deleted", 4, "together select no scenario of depot")]
+#[case::those_with_its_tag("container-killed", 0, "nothing got worse")]
+fn an_event_and_a_guarantee_select_scenarios(
+    #[case] event: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    gate("", "redis s/900/950/", &format!("--guarantee JOB-1 --event {event}")).is(exit, &[words]);
+}
+
 #[test]
 #[ignore = "slow: an upgrade and a rollback"]
 fn a_renamed_variant_keeps_its_data() {

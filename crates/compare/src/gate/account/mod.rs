@@ -81,11 +81,7 @@ fn state_after_runs(
         return EditState::NotTested { reason };
     }
 
-    let results = &finished.results;
-    let mut scenarios = results.change.scenarios.iter().chain(&results.replaced.scenarios);
-    let has_verdict =
-        scenarios.any(|result| matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }));
-    if has_verdict || planned.set.rules.is_none() {
+    if has_verdict(&finished.results) || planned.set.rules.is_none() {
         EditState::Tested { by: finished.tested_as.clone() }
     } else if request.names_single_events() {
         EditState::Accepted { reason: "--event leaves out the Rules".into() }
@@ -93,6 +89,11 @@ fn state_after_runs(
         // The events on the same manifests are another set, which has its own edits.
         EditState::WithoutEffect { reason: "no selected scenario can run here".into() }
     }
+}
+
+fn has_verdict(results: &SetResults) -> bool {
+    let mut scenarios = results.change.scenarios.iter().chain(&results.replaced.scenarios);
+    scenarios.any(|result| matches!(result.outcome, Outcome::Passed | Outcome::Failed { .. }))
 }
 
 fn why_untested(
@@ -116,6 +117,14 @@ fn why_untested(
     let selected = selected_events(planned, request);
     if let Some(reason) = planned.set.describe_untried_requirement(&results.change, &selected) {
         return Some(reason);
+    }
+
+    // `--guarantee` leaves out the events, so no other set tests these edits.
+    let has_both_flags = request.names_single_events() && !request.selection.guarantees.is_empty();
+    if has_both_flags && !has_verdict(results) {
+        return Some(format!(
+            "--event and --guarantee together select no scenario of {name}; leave one of them out"
+        ));
     }
 
     let is_from_its_runs = |change: &Change| change.system == *name && !change.is_predicted_loss;
