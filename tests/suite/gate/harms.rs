@@ -102,40 +102,87 @@ fn a_first_password_beside_a_setting_that_may_hold_it(
         .is(exit, &[words]);
 }
 
-#[rstest]
-#[case::the_same_secret("login", Some("made-up-1"), 0)]
-#[case::whose_file_is_not_committed("login", None, 0)]
-#[case::another_secret("other", Some("made-up-1"), 4)]
-#[case::two_files_that_are_not_committed("absent", None, 4)]
-fn a_first_password_in_a_compose_secret(
-    #[case] mounted: &str,
-    #[case] password: Option<&str>,
-    #[case] exit: i32,
-) {
-    let project = |arguments: &str, client: &str| {
+/// Returns a Compose file whose Redis reads its password from the secret `login`, if that is not
+/// empty. Each client is the secret that it mounts, and the name under which it reads it.
+fn project_with_secrets(login: &str, clients: &[(&str, &str)]) -> String {
+    let password = if login.is_empty() {
+        String::new()
+    } else {
+        format!("--requirepass \"$$(cat /run/secrets/{login})\"")
+    };
+    let clients = clients.iter().zip(["web", "worker"]).map(|((secret, file), name)| {
+        let variable = if login.is_empty() { "LOG_FILE" } else { "REDIS_PASSWORD_FILE" };
         format!(
-            "services:
-  redis:
-    image: redis:7
-    command: sh -c 'exec redis-server --appendonly yes {arguments}'
-    secrets: [login]
-    volumes: [data:/data]
-  web: {{image: example.invalid/web, environment: [REDIS_HOST=redis{client}], secrets: [{mounted}]}}
-volumes: {{data: {{}}}}
-secrets: {{login: {{file: login.txt}}, other: {{file: other.txt}}, absent: {{file: absent.txt}}}}
+            "  {name}:
+    image: example.invalid/{name}
+    environment: [REDIS_HOST=redis, {variable}=/run/secrets/{file}]
+    secrets: [{secret}]
 "
         )
-    };
-    let open = project("", "");
-    let closed = project(
-        "--requirepass \"$$(cat /run/secrets/login)\"",
-        &format!(", REDIS_PASSWORD_FILE=/run/secrets/{mounted}"),
-    );
+    });
+    format!(
+        "volumes: {{data: {{}}}}
+secrets: {{login: {{file: login.txt}}, other: {{file: other.txt}}, absent: {{file: absent.txt}}, absent_2: {{file: absent_2.txt}}}}
+services:
+  redis:
+    image: redis:7
+    command: sh -c 'exec redis-server --appendonly yes {password}'
+    secrets: [login, absent, absent_2]
+    volumes: [data:/data]
+{}",
+        String::from_iter(clients)
+    )
+}
 
-    let mut before = vec![("a/compose.yaml", open.as_str()), ("a/other.txt", "made-up-2")];
-    before.extend(password.map(|password| ("a/login.txt", password)));
-    let words = if exit == 0 { "nothing got worse" } else { "No file shows the password" };
-    between(&before, &[("a/compose.yaml", &closed)], &["--event", "container-killed"])
+#[rstest]
+#[case::the_same_secret(["", "login"], &[("login", "login")], None)]
+#[case::whose_file_is_not_committed(["", "absent"], &[("absent", "absent")], None)]
+#[case::that_redis_mounts_last(["", "absent_2"], &[("absent_2", "absent_2")], None)]
+#[case::under_another_name(["", "absent"], &[("{source: absent, target: pw}", "pw")], None)]
+#[case::another_secret(["", "login"], &[("other", "other")], Some("web"))]
+#[case::two_files_that_are_not_committed(["", "absent_2"], &[("absent", "absent")], Some("web"))]
+#[case::that_only_redis_moves_to(["absent", "absent_2"], &[("absent", "absent")], Some("web"))]
+#[case::that_one_client_lacks(["", "login"], &[("login", "login"), ("other", "login")], Some("worker"))]
+fn a_new_password_in_a_compose_secret(
+    #[case] logins: [&str; 2],
+    #[case] clients: &[(&str, &str)],
+    #[case] untested: Option<&str>,
+) {
+    let [old, new] = logins.map(|login| project_with_secrets(login, clients));
+    let before =
+        [("a/compose.yaml", &*old), ("a/login.txt", "made-up-1"), ("a/other.txt", "made-up-2")];
+    let answer = between(&before, &[("a/compose.yaml", &new)], &["--event", "container-killed"]);
+    match untested {
+        Some(name) => answer.is(4, &[&format!("password for REDIS_HOST in service {name},")]),
+        None => answer.is(0, &["nothing got worse"]),
+    }
+}
+
+#[rstest]
+#[case::that_names_the_new_key("redis", 0, "nothing got worse")]
+#[case::for_another_key("postgres", 4, "No file shows the password")]
+fn a_first_password_in_a_secret_that_a_client_mounts(
+    #[case] key: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let client = format!(
+        "apiVersion: v1\nkind: Pod\nmetadata: {{name: courier}}\nspec:
+  volumes: [{{name: logins, secret: {{secretName: by-hand}}}}]
+  containers:
+  - name: app
+    image: example.invalid/courier
+    env: [{{name: REDIS_HOST, value: jobs}}, {{name: LOGIN_FILE, value: /logins/{key}}}]
+    volumeMounts: [{{name: logins, mountPath: /logins}}]
+"
+    );
+    let variable = "env: [{name: LOGIN, valueFrom: {secretKeyRef: {name: by-hand, key: redis}}}]";
+    let with_password = REDIS
+        .replace("'yes'", "'yes', --requirepass, $(LOGIN)")
+        .replace("args:", &format!("{variable}, args:"));
+
+    let before = [("a/r.yaml", REDIS), ("a/c.yaml", &client), ("a/s.yaml", SERVICE)];
+    between(&before, &[("a/r.yaml", &with_password)], &["--event", "pod-deleted"])
         .is(exit, &[words]);
 }
 

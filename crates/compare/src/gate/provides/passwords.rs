@@ -6,26 +6,37 @@
 use super::routes::ComparedRedis;
 use crate::gate::loss::PredictedLoss;
 use redis_conformance_manifest::{
-    Object, ObjectIndex, Workload,
+    Container, Object, ObjectIndex, ObjectKey, Workload,
     applications::AppConnection,
     compose::STAND_IN_PASSWORD,
-    json,
-    roles::{Password, Redis, Variable},
+    roles::{Password, Redis, Variable, absolute_paths},
 };
 use redis_conformance_verdicts::finding::Severity;
-use std::path::Path;
+use std::collections::HashMap;
 
 pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let Some(edit) = describe_password_edit(redis.old, redis.new) else { return Vec::new() };
-    let workload = redis.pair.new.index.get(&redis.new.server.id.workload);
+    let index = &redis.pair.new.index;
+    let workload = index.get(&redis.new.server.id.workload);
     let Some(redis_name) = workload.map(Object::report_name) else { return Vec::new() };
+    let workloads: HashMap<String, Workload<'_>> =
+        index.manifests.workloads().map(|client| (client.object.report_name(), client)).collect();
 
     let mut losses = Vec::new();
     for connection in &redis.pair.new.state.applications.connections {
-        let Some(gap) = describe_gap(connection, redis) else { continue };
+        // Clients that share a connection need not share their variables and mounts.
+        let (clients, gaps): (Vec<&str>, Vec<String>) = connection
+            .clients
+            .iter()
+            .filter_map(|name| {
+                let gap = describe_gap(connection, workloads.get(name).copied(), redis)?;
+                Some((name.as_str(), gap))
+            })
+            .unzip();
+        let Some(gap) = gaps.first() else { continue };
         let text = format!(
             "{redis_name} gets {edit}. {gap} in {}, so nothing shows that it can still log in.",
-            connection.clients.join(", ")
+            clients.join(", ")
         );
         let fix = "Give the client the password of Redis in a variable of its own. If it has the \
                    password already, accept this finding.";
@@ -46,24 +57,34 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
     let new_password = new.password.as_ref()?;
     let Some(old_password) = &old.password else { return Some("its first password") };
-    let differs = match (&old_password.value, &new_password.value) {
+    let differs = match (real_value(old_password), real_value(new_password)) {
         (Some(old_value), Some(new_value)) => old_value != new_value,
         _ => old_password.source != new_password.source,
     };
     differs.then_some("another password")
 }
 
+/// Every password that is in no file has the same stand-in, so that value shows nothing.
+fn real_value(password: &Password) -> Option<&str> {
+    password.value.as_deref().filter(|value| *value != STAND_IN_PASSWORD)
+}
+
 /// Says what the files lack for a run to log in as the client does. `None` if they lack nothing, or
 /// if the client gets the password of Redis.
-fn describe_gap(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Option<String> {
+fn describe_gap(
+    connection: &AppConnection,
+    client: Option<Workload<'_>>,
+    redis: &ComparedRedis<'_>,
+) -> Option<String> {
     let password = redis.new.password.as_ref()?;
-    let client = redis.pair.new.workload(&connection.workload);
     let index = &redis.pair.new.index;
-    let variables = client.map_or_default(|client| own_variables(client, index));
+    let containers = client.map_or_default(|client| Vec::from_iter(client.containers()));
+    let variables: Vec<Variable> =
+        containers.iter().flat_map(|container| own_variables(container, index)).collect();
     let has_same_source =
         |variable: &Variable| variable.source.is_some() && variable.source == password.source;
     if variables.iter().any(has_same_source)
-        || client.is_some_and(|client| mounts_password(client, password, index))
+        || containers.iter().any(|container| reads_password_file(container, password, index))
     {
         return None;
     }
@@ -71,7 +92,7 @@ fn describe_gap(connection: &AppConnection, redis: &ComparedRedis<'_>) -> Option
         return Some(format!("No file holds the value of {}", connection.setting));
     }
 
-    let value = password.value.as_deref().filter(|value| *value != STAND_IN_PASSWORD);
+    let value = real_value(password);
     let has_same_value =
         |variable: &Variable| value.is_some() && variable.value.as_deref() == value;
     let is_untested = connection.has_untested_login_to(&redis.new.server.id.workload)
@@ -86,32 +107,47 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
-/// Whether the client mounts a file with the password, or the Secret that holds it.
-fn mounts_password(client: Workload<'_>, password: &Password, index: &ObjectIndex<'_>) -> bool {
-    let holder = password.source.as_ref().map(|(holder, _key)| holder.name.as_str());
-    let volumes = json::list(&client.object.json, &format!("{}/volumes", client.pod_spec()));
-    let mut secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
-    let mut files = client.containers().flat_map(|container| index.mounted_files(&container));
-    let holds_password = |content: &str, path: &str| {
-        // Every secret file that is not committed has the stand-in, so only its name tells.
-        let has_same_name =
-            password.source.as_ref().is_some_and(|(_holder, key)| Path::new(path).ends_with(key));
-        password.value.as_deref().map(str::trim) == Some(content)
-            && (content != STAND_IN_PASSWORD || has_same_name)
+/// Whether the container names a mounted file with the password, in a variable, an argument or a
+/// mount of that one file. A whole Secret does not count, because it may bring an entry that the
+/// client knows nothing about.
+fn reads_password_file(
+    container: &Container<'_>,
+    password: &Password,
+    index: &ObjectIndex<'_>,
+) -> bool {
+    let files = index.mounted_files(container);
+    let holds_password = |path: &str| {
+        let source = container.source_of_file(path);
+        let file = files.iter().find(|file| file.path == path);
+        let content = file.map(|file| file.content.trim());
+        match (content, real_value(password)) {
+            (Some(content), Some(value)) => content == value.trim(),
+            // Each Compose service has its own copy of a secret, with the secret's name as the key.
+            (Some(STAND_IN_PASSWORD), None) if container.workload.object.is_of_compose() => {
+                key_of(source.as_ref()) == key_of(password.source.as_ref())
+            }
+            _ => source.is_some() && source == password.source,
+        }
     };
-    secrets.any(|name| holder == Some(name))
-        || files.any(|file| holds_password(file.content.trim(), &file.path))
+
+    let variables = index.environment(container);
+    let values = variables.iter().filter_map(|variable| variable.value.as_deref());
+    let words = container.items("command").chain(container.items("args")).map(|(_, word)| word);
+    let mounts = container.items("volumeMounts").map(|(_, mount)| &mount["mountPath"]);
+    let texts = words.chain(mounts).filter_map(|text| text.as_str());
+    let contents = files.iter().map(|file| file.content.as_str());
+    values.chain(texts).chain(contents).flat_map(absolute_paths).any(holds_password)
 }
 
-/// Returns the variables that the client names itself. `envFrom` does not count, because it imports
-/// a new entry that the client knows nothing about.
-fn own_variables(client: Workload<'_>, index: &ObjectIndex<'_>) -> Vec<Variable> {
-    let mut own = Vec::new();
-    for container in client.containers() {
-        let is_named = |variable: &&Variable| {
-            container.items("env").any(|(_, entry)| entry["name"] == variable.name)
-        };
-        own.extend(index.environment(&container).iter().filter(is_named).cloned());
-    }
-    own
+fn key_of(source: Option<&(ObjectKey, String)>) -> Option<&str> {
+    source.map(|(_holder, key)| key.as_str())
+}
+
+/// Returns the variables that the container names itself. `envFrom` does not count, because it
+/// imports a new entry that the client knows nothing about.
+fn own_variables(container: &Container<'_>, index: &ObjectIndex<'_>) -> Vec<Variable> {
+    let is_named = |variable: &&Variable| {
+        container.items("env").any(|(_, entry)| entry["name"] == variable.name)
+    };
+    index.environment(container).iter().filter(is_named).cloned().collect()
 }

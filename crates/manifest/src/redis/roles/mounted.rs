@@ -114,6 +114,12 @@ pub(super) fn other_entry(index: &ObjectIndex<'_>, workload: &Workload<'_>, name
     if is_read_whole { Entry::Missing } else { Entry::Unknown }
 }
 
+/// Returns the absolute paths in a command line, a script or the value of a variable.
+pub fn absolute_paths(text: &str) -> impl Iterator<Item = &str> {
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"/-_.".contains(letter);
+    text.split(is_separator).filter(|word| word.starts_with('/'))
+}
+
 /// Returns the rest of a path that is the folder or lies below it.
 pub(super) fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
     path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))

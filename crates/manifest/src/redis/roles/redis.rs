@@ -11,7 +11,7 @@ use super::{
     disk::{ContainerDisk, ContainerMachine},
     entrypoint, environment,
     launch::{ServerLaunch, place_of},
-    mounted::{self, MountedFile},
+    mounted::{self, MountedFile, absolute_paths},
     outside, selectors,
 };
 use crate::{
@@ -297,14 +297,28 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
         return Some(Password { value: value.clone(), source: source.clone(), place });
     }
 
-    let file = inspected.files.iter().find(|file| file.content.trim() == text);
+    // Several files may hold the text, as do all secrets that a stand-in replaces.
+    let files = inspected.files.iter().filter(|file| file.content.trim() == text);
+    let file = files.min_by_key(|file| !names_path(inspected, &file.path));
     let value = if is_unresolved { None } else { Some(text.clone()) };
-    Some(Password { value, source: file.and_then(source_and_file_name), place })
+    let source = file.and_then(|file| source_and_key(&inspected.container, file));
+    Some(Password { value, source, place })
 }
 
-/// Returns the ConfigMap or Secret of a mounted file, and the file's name as the key.
-fn source_and_file_name(file: &MountedFile) -> Option<(ObjectKey, String)> {
-    Some((file.source.clone()?, file_name(&file.path).to_owned()))
+/// Whether the container's command line, a variable or a mounted script has this whole path.
+fn names_path(inspected: &InspectedContainer<'_>, path: &str) -> bool {
+    let container = &inspected.container;
+    let words = container.items("command").chain(container.items("args"));
+    let words = words.filter_map(|(_, word)| word.as_str());
+    let values = inspected.environment.iter().filter_map(|variable| variable.value.as_deref());
+    let scripts = inspected.files.iter().map(|file| file.content.as_str());
+    words.chain(values).chain(scripts).flat_map(absolute_paths).any(|named| named == path)
+}
+
+/// Returns the ConfigMap or Secret of a mounted file, and the key that holds the file.
+fn source_and_key(container: &Container<'_>, file: &MountedFile) -> Option<(ObjectKey, String)> {
+    let (_holder, key) = container.source_of_file(&file.path)?;
+    Some((file.source.clone()?, key))
 }
 
 impl Redis {
@@ -375,7 +389,7 @@ impl ManifestSet {
             }
         }
         for file in mounted::files(&index, &container) {
-            let source = source_and_file_name(&file);
+            let source = file.source.map(|holder| (holder, file_name(&file.path).to_owned()));
             if is_secret(source.as_ref()) {
                 let value = Some(file.content.trim().to_owned());
                 passwords.push(Password { value, source, place: file.place });
