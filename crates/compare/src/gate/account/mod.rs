@@ -121,7 +121,7 @@ fn why_untested(
 
     // `--guarantee` leaves out the events, so no other set tests these edits.
     let has_both_flags = request.names_single_events() && !request.selection.guarantees.is_empty();
-    if has_both_flags && !has_verdict(results) {
+    if has_both_flags && planned.set.rules.is_some() && !has_verdict(results) {
         return Some(format!(
             "--event and --guarantee together select no scenario of {name}; leave one of them out"
         ));
