@@ -142,6 +142,7 @@ services:
 #[case::another_secret(["", "login"], &[("other", "other")], Some("web"))]
 #[case::two_files_that_are_not_committed(["", "absent_2"], &[("absent", "absent")], Some("web"))]
 #[case::that_only_redis_moves_to(["absent", "absent_2"], &[("absent", "absent")], Some("web"))]
+#[case::that_a_client_mounts_and_does_not_read(["absent", "absent_2"], &[("absent, absent_2", "absent")], Some("web"))]
 #[case::that_one_client_lacks(["", "login"], &[("login", "login"), ("other", "login")], Some("worker"))]
 fn a_new_password_in_a_compose_secret(
     #[case] logins: [&str; 2],
@@ -152,27 +153,59 @@ fn a_new_password_in_a_compose_secret(
     let before =
         [("a/compose.yaml", &*old), ("a/login.txt", "made-up-1"), ("a/other.txt", "made-up-2")];
     let answer = between(&before, &[("a/compose.yaml", &new)], &["--event", "container-killed"]);
-    match untested {
-        Some(name) => answer.is(4, &[&format!("password for REDIS_HOST in service {name},")]),
-        None => answer.is(0, &["nothing got worse"]),
-    }
+    let Some(name) = untested else { return answer.is(0, &["nothing got worse"]) };
+    answer.is(4, &[&format!("password for REDIS_HOST in service {name},")]);
+
+    let first_line = new.lines().position(|line| line == format!("  {name}:")).expect("there") + 1;
+    let mut lines_of_service = first_line..first_line + 4;
+    let is_shown = |line| answer.output.contains(&format!("a/compose.yaml:{line}:"));
+    assert!(lines_of_service.any(is_shown), "{}", answer.output);
 }
 
 #[rstest]
-#[case::that_names_the_new_key("redis", 0, "nothing got worse")]
-#[case::for_another_key("postgres", 4, "No file shows the password")]
+#[case::with_its_client("${REDIS_PASSWORD}", 0, "nothing got worse")]
+#[case::without_its_client("made-up-1", 4, "another password")]
+fn a_password_that_leaves_the_repository(
+    #[case] of_client: &str,
+    #[case] exit: i32,
+    #[case] words: &str,
+) {
+    let project = |of_redis: &str, of_client: &str| {
+        format!(
+            "volumes: {{data: {{}}}}
+services:
+  redis: {{image: 'redis:7', command: 'redis-server --appendonly yes --requirepass {of_redis}', volumes: ['data:/data']}}
+  web: {{image: example.invalid/web, environment: {{REDIS_URL: 'redis://:{of_client}@redis'}}}}
+"
+        )
+    };
+    let (old, new) = (project("made-up-1", "made-up-1"), project("${REDIS_PASSWORD}", of_client));
+    between(
+        &[("a/compose.yaml", &old)],
+        &[("a/compose.yaml", &new)],
+        &["--event", "container-killed"],
+    )
+    .is(exit, &[words]);
+}
+
+#[rstest]
+#[case::that_names_the_new_key("/logins/redis", "", 0, "nothing got worse")]
+#[case::that_lists_it("/logins", "items: [{key: redis, path: cache}]", 0, "nothing got worse")]
+#[case::as_a_whole("/logins", "", 4, "No file shows the password")]
+#[case::for_another_key("/logins/postgres", "", 4, "No file shows the password")]
 fn a_first_password_in_a_secret_that_a_client_mounts(
-    #[case] key: &str,
+    #[case] path: &str,
+    #[case] items: &str,
     #[case] exit: i32,
     #[case] words: &str,
 ) {
     let client = format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: courier}}\nspec:
-  volumes: [{{name: logins, secret: {{secretName: by-hand}}}}]
+  volumes: [{{name: logins, secret: {{secretName: by-hand, {items}}}}}]
   containers:
   - name: app
     image: example.invalid/courier
-    env: [{{name: REDIS_HOST, value: jobs}}, {{name: LOGIN_FILE, value: /logins/{key}}}]
+    env: [{{name: REDIS_HOST, value: jobs}}, {{name: LOGINS, value: {path}}}]
     volumeMounts: [{{name: logins, mountPath: /logins}}]
 "
     );

@@ -9,7 +9,7 @@ use redis_conformance_manifest::{
     Container, Object, ObjectIndex, ObjectKey, Workload,
     applications::AppConnection,
     compose::STAND_IN_PASSWORD,
-    roles::{Password, Redis, Variable, absolute_paths},
+    roles::{MountedFile, Password, Redis, Variable},
 };
 use redis_conformance_verdicts::finding::Severity;
 use std::collections::HashMap;
@@ -25,27 +25,27 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
     let mut losses = Vec::new();
     for connection in &redis.pair.new.state.applications.connections {
         // Clients that share a connection need not share their variables and mounts.
-        let (clients, gaps): (Vec<&str>, Vec<String>) = connection
-            .clients
-            .iter()
-            .filter_map(|name| {
-                let gap = describe_gap(connection, workloads.get(name).copied(), redis)?;
-                Some((name.as_str(), gap))
-            })
-            .unzip();
-        let Some(gap) = gaps.first() else { continue };
+        let mut untested = Vec::new();
+        for client in connection.clients.iter().filter_map(|name| workloads.get(name)) {
+            untested
+                .extend(describe_gap(connection, *client, redis).map(|gap| (client.object, gap)));
+        }
+        let Some((first, gap)) = untested.first() else { continue };
+
+        let names = Vec::from_iter(untested.iter().map(|(client, _)| client.report_name()));
         let text = format!(
             "{redis_name} gets {edit}. {gap} in {}, so nothing shows that it can still log in.",
-            clients.join(", ")
+            names.join(", ")
         );
         let fix = "Give the client the password of Redis in a variable of its own. If it has the \
                    password already, accept this finding.";
-        let place = connection.place.clone();
+        let key = first.key();
+        let place = if key == connection.workload { &connection.place } else { &first.place };
         losses.push(PredictedLoss::new(
             "not-tested",
             Severity::Untested,
-            &connection.workload,
-            place,
+            &key,
+            place.clone(),
             text,
             fix,
         ));
@@ -57,8 +57,9 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
 fn describe_password_edit(old: &Redis, new: &Redis) -> Option<&'static str> {
     let new_password = new.password.as_ref()?;
     let Some(old_password) = &old.password else { return Some("its first password") };
-    let differs = match (real_value(old_password), real_value(new_password)) {
-        (Some(old_value), Some(new_value)) => old_value != new_value,
+    let has_real_value = real_value(old_password).or(real_value(new_password)).is_some();
+    let differs = match (&old_password.value, &new_password.value) {
+        (Some(old_value), Some(new_value)) if has_real_value => old_value != new_value,
         _ => old_password.source != new_password.source,
     };
     differs.then_some("another password")
@@ -73,12 +74,12 @@ fn real_value(password: &Password) -> Option<&str> {
 /// if the client gets the password of Redis.
 fn describe_gap(
     connection: &AppConnection,
-    client: Option<Workload<'_>>,
+    client: Workload<'_>,
     redis: &ComparedRedis<'_>,
 ) -> Option<String> {
     let password = redis.new.password.as_ref()?;
     let index = &redis.pair.new.index;
-    let containers = client.map_or_default(|client| Vec::from_iter(client.containers()));
+    let containers = Vec::from_iter(client.containers());
     let variables: Vec<Variable> =
         containers.iter().flat_map(|container| own_variables(container, index)).collect();
     let has_same_source =
@@ -107,36 +108,39 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
-/// Whether the container names a mounted file with the password, in a variable, an argument or a
-/// mount of that one file. A whole Secret does not count, because it may bring an entry that the
-/// client knows nothing about.
+/// Whether the container names a mounted file with the password. If it names no file of a Secret,
+/// its code knows their paths, and each file that is mounted by itself counts. A whole Secret never
+/// does, because it may bring an entry that the client knows nothing about.
 fn reads_password_file(
     container: &Container<'_>,
     password: &Password,
     index: &ObjectIndex<'_>,
 ) -> bool {
     let files = index.mounted_files(container);
-    let holds_password = |path: &str| {
-        let source = container.source_of_file(path);
-        let file = files.iter().find(|file| file.path == path);
-        let content = file.map(|file| file.content.trim());
-        match (content, real_value(password)) {
-            (Some(content), Some(value)) => content == value.trim(),
-            // Each Compose service has its own copy of a secret, with the secret's name as the key.
-            (Some(STAND_IN_PASSWORD), None) if container.workload.object.is_of_compose() => {
-                key_of(source.as_ref()) == key_of(password.source.as_ref())
-            }
-            _ => source.is_some() && source == password.source,
-        }
-    };
+    let mut paths = container.named_paths(&index.environment(container), &files);
+    let mut sources = paths.iter().filter_map(|path| container.source_of_file(path));
+    if !sources.any(|(holder, key)| holder.kind == "Secret" && !key.is_empty()) {
+        paths.extend(container.listed_paths());
+    }
+    paths.iter().any(|path| holds_password(container, &files, path, password))
+}
 
-    let variables = index.environment(container);
-    let values = variables.iter().filter_map(|variable| variable.value.as_deref());
-    let words = container.items("command").chain(container.items("args")).map(|(_, word)| word);
-    let mounts = container.items("volumeMounts").map(|(_, mount)| &mount["mountPath"]);
-    let texts = words.chain(mounts).filter_map(|text| text.as_str());
-    let contents = files.iter().map(|file| file.content.as_str());
-    values.chain(texts).chain(contents).flat_map(absolute_paths).any(holds_password)
+fn holds_password(
+    container: &Container<'_>,
+    files: &[MountedFile],
+    path: &str,
+    password: &Password,
+) -> bool {
+    let source = container.source_of_file(path);
+    let content = files.iter().find(|file| file.path == path).map(|file| file.content.trim());
+    match (content, real_value(password)) {
+        (Some(content), Some(value)) => content == value.trim(),
+        // Each Compose service has its own copy of a secret, with the secret's name as the key.
+        (Some(STAND_IN_PASSWORD), None) if container.workload.object.is_of_compose() => {
+            key_of(source.as_ref()) == key_of(password.source.as_ref())
+        }
+        _ => source.is_some() && source == password.source,
+    }
 }
 
 fn key_of(source: Option<&(ObjectKey, String)>) -> Option<&str> {

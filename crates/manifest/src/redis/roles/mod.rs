@@ -37,7 +37,7 @@ pub(crate) use disk::PREDEFINED_VARIABLES;
 pub use environment::Variable;
 pub use launch::StartedProgram;
 pub use line_ends::CrlfScript;
-pub use mounted::{MountedFile, absolute_paths};
+pub use mounted::MountedFile;
 use program::ContainerStart;
 pub(crate) use proxy::is_admin_console;
 pub use proxy::{ListenerKind, Proxy, RedisListener, is_tunnel};

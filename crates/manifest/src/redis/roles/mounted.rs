@@ -1,7 +1,7 @@
 //! Finds the files of ConfigMaps and Secrets that a container mounts, and the paths at which it
 //! sees them.
 
-use super::environment;
+use super::environment::{self, Variable};
 use crate::{
     Container, Object, ObjectIndex, ObjectKey, Place, Workload,
     object::{json, pointer},
@@ -114,12 +114,6 @@ pub(super) fn other_entry(index: &ObjectIndex<'_>, workload: &Workload<'_>, name
     if is_read_whole { Entry::Missing } else { Entry::Unknown }
 }
 
-/// Returns the absolute paths in a command line, a script or the value of a variable.
-pub fn absolute_paths(text: &str) -> impl Iterator<Item = &str> {
-    let is_separator = |letter: char| !letter.is_alphanumeric() && !"/-_.".contains(letter);
-    text.split(is_separator).filter(|word| word.starts_with('/'))
-}
-
 /// Returns the rest of a path that is the folder or lies below it.
 pub(super) fn path_below<'p>(path: &'p str, folder: &str) -> Option<&'p str> {
     path.strip_prefix(folder).filter(|rest| rest.is_empty() || rest.starts_with('/'))
@@ -217,6 +211,36 @@ impl Container<'_> {
             }
         }
         None
+    }
+
+    /// Returns the absolute paths in the container's command line, its variables and its files.
+    pub fn named_paths(&self, variables: &[Variable], files: &[MountedFile]) -> Vec<String> {
+        let words = self.items("command").chain(self.items("args"));
+        let words = words.filter_map(|(_, word)| word.as_str());
+        let values = variables.iter().filter_map(|variable| variable.value.as_deref());
+        let texts = words.chain(values).chain(files.iter().map(|file| file.content.as_str()));
+
+        let is_separator = |letter: char| !letter.is_alphanumeric() && !"/-_.".contains(letter);
+        let parts = texts.flat_map(|text| text.split(is_separator));
+        parts.filter(|part| part.starts_with('/')).map(str::to_owned).collect()
+    }
+
+    /// Returns the path of each mount, and of each file that its volume lists in `items`.
+    pub fn listed_paths(&self) -> Vec<String> {
+        let mut paths = Vec::new();
+        for (_, mount) in self.items("volumeMounts") {
+            let mount_path = json::text(mount, "/mountPath");
+            paths.push(mount_path.to_owned());
+
+            let Some((_, volume)) = self.workload.volume(json::text(mount, "/name")) else {
+                continue;
+            };
+            let sub_path = json::text(mount, "/subPath");
+            for item in volume_sources(volume).flat_map(|it| json::list(it, "/secret/items")) {
+                paths.extend(path_in_container(mount_path, sub_path, json::text(item, "/path")));
+            }
+        }
+        paths
     }
 
     /// Returns the Secret or ConfigMap, and its key, that the container sees at a path.

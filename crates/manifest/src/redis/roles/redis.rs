@@ -11,7 +11,7 @@ use super::{
     disk::{ContainerDisk, ContainerMachine},
     entrypoint, environment,
     launch::{ServerLaunch, place_of},
-    mounted::{self, MountedFile, absolute_paths},
+    mounted::{self, MountedFile},
     outside, selectors,
 };
 use crate::{
@@ -299,20 +299,11 @@ fn required_password(inspected: &InspectedContainer<'_>, config: &Config) -> Opt
 
     // Several files may hold the text, as do all secrets that a stand-in replaces.
     let files = inspected.files.iter().filter(|file| file.content.trim() == text);
-    let file = files.min_by_key(|file| !names_path(inspected, &file.path));
+    let named = inspected.container.named_paths(&inspected.environment, &inspected.files);
+    let file = files.min_by_key(|file| !named.contains(&file.path));
     let value = if is_unresolved { None } else { Some(text.clone()) };
     let source = file.and_then(|file| source_and_key(&inspected.container, file));
     Some(Password { value, source, place })
-}
-
-/// Whether the container's command line, a variable or a mounted script has this whole path.
-fn names_path(inspected: &InspectedContainer<'_>, path: &str) -> bool {
-    let container = &inspected.container;
-    let words = container.items("command").chain(container.items("args"));
-    let words = words.filter_map(|(_, word)| word.as_str());
-    let values = inspected.environment.iter().filter_map(|variable| variable.value.as_deref());
-    let scripts = inspected.files.iter().map(|file| file.content.as_str());
-    words.chain(values).chain(scripts).flat_map(absolute_paths).any(|named| named == path)
 }
 
 /// Returns the ConfigMap or Secret of a mounted file, and the key that holds the file.
