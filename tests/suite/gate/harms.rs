@@ -139,6 +139,7 @@ services:
 #[case::whose_file_is_not_committed(["", "absent"], &[("absent", "absent")], None)]
 #[case::that_redis_mounts_last(["", "absent_2"], &[("absent_2", "absent_2")], None)]
 #[case::under_another_name(["", "absent"], &[("{source: absent, target: pw}", "pw")], None)]
+#[case::that_a_client_only_mounts(["", "login"], &[("login", "nothing")], Some("web"))]
 #[case::another_secret(["", "login"], &[("other", "other")], Some("web"))]
 #[case::two_files_that_are_not_committed(["", "absent_2"], &[("absent", "absent")], Some("web"))]
 #[case::that_only_redis_moves_to(["absent", "absent_2"], &[("absent", "absent")], Some("web"))]
@@ -189,19 +190,17 @@ services:
 }
 
 #[rstest]
-#[case::that_names_the_new_key("/logins/redis", "", 0, "nothing got worse")]
-#[case::that_lists_it("/logins", "items: [{key: redis, path: cache}]", 0, "nothing got worse")]
-#[case::as_a_whole("/logins", "", 4, "No file shows the password")]
-#[case::for_another_key("/logins/postgres", "", 4, "No file shows the password")]
+#[case::that_names_the_new_key("/logins/redis", 0, "nothing got worse")]
+#[case::as_a_whole("/logins", 4, "No file shows the password")]
+#[case::for_another_key("/logins/postgres", 4, "No file shows the password")]
 fn a_first_password_in_a_secret_that_a_client_mounts(
     #[case] path: &str,
-    #[case] items: &str,
     #[case] exit: i32,
     #[case] words: &str,
 ) {
     let client = format!(
         "apiVersion: v1\nkind: Pod\nmetadata: {{name: courier}}\nspec:
-  volumes: [{{name: logins, secret: {{secretName: by-hand, {items}}}}}]
+  volumes: [{{name: logins, secret: {{secretName: by-hand}}}}]
   containers:
   - name: app
     image: example.invalid/courier

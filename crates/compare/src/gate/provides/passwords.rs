@@ -37,8 +37,8 @@ pub(super) fn losses(redis: &ComparedRedis<'_>) -> Vec<PredictedLoss> {
             "{redis_name} gets {edit}. {gap} in {}, so nothing shows that it can still log in.",
             names.join(", ")
         );
-        let fix = "Give the client the password of Redis in a variable of its own. If it has the \
-                   password already, accept this finding.";
+        let fix = "Give the client the password of Redis in a variable of its own, or the path of \
+                   its file. If it has the password already, accept this finding.";
         let key = first.key();
         let place = if key == connection.workload { &connection.place } else { &first.place };
         losses.push(PredictedLoss::new(
@@ -108,20 +108,15 @@ fn has_unknown_address(connection: &AppConnection) -> bool {
     is_open && connection.dial.is_none() && connection.unknown.is_some()
 }
 
-/// Whether the container names a mounted file with the password. If it names no file of a Secret,
-/// its code knows their paths, and each file that is mounted by itself counts. A whole Secret never
-/// does, because it may bring an entry that the client knows nothing about.
+/// Whether the container names a mounted file with the password. The mount alone does not count,
+/// because the client may know nothing about that file.
 fn reads_password_file(
     container: &Container<'_>,
     password: &Password,
     index: &ObjectIndex<'_>,
 ) -> bool {
     let files = index.mounted_files(container);
-    let mut paths = container.named_paths(&index.environment(container), &files);
-    let mut sources = paths.iter().filter_map(|path| container.source_of_file(path));
-    if !sources.any(|(holder, key)| holder.kind == "Secret" && !key.is_empty()) {
-        paths.extend(container.listed_paths());
-    }
+    let paths = container.named_paths(&index.environment(container), &files);
     paths.iter().any(|path| holds_password(container, &files, path, password))
 }
 

@@ -225,24 +225,6 @@ impl Container<'_> {
         parts.filter(|part| part.starts_with('/')).map(str::to_owned).collect()
     }
 
-    /// Returns the path of each mount, and of each file that its volume lists in `items`.
-    pub fn listed_paths(&self) -> Vec<String> {
-        let mut paths = Vec::new();
-        for (_, mount) in self.items("volumeMounts") {
-            let mount_path = json::text(mount, "/mountPath");
-            paths.push(mount_path.to_owned());
-
-            let Some((_, volume)) = self.workload.volume(json::text(mount, "/name")) else {
-                continue;
-            };
-            let sub_path = json::text(mount, "/subPath");
-            for item in volume_sources(volume).flat_map(|it| json::list(it, "/secret/items")) {
-                paths.extend(path_in_container(mount_path, sub_path, json::text(item, "/path")));
-            }
-        }
-        paths
-    }
-
     /// Returns the Secret or ConfigMap, and its key, that the container sees at a path.
     pub fn source_of_file(&self, path: &str) -> Option<(ObjectKey, String)> {
         let (volume_name, _, path_in_volume) = volume_of(self, path)?;
